@@ -1,6 +1,6 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-costly test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint types release-core bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint rust-tests types release-core bench bench-full figures docs docs-check site clean
 SHELL := bash
 
 VENV := .venv
@@ -45,11 +45,7 @@ RECORDED = --durations 10 --junit-xml target/reports/$@.xml
 # A busy machine may take longer than Spark's 15 seconds to fetch a result.
 SHORT_JVM := -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=512m -XX:+UseSerialGC -XX:MetaspaceSize=256m -Xlog:cds*=off \
 	-Dspark.python.authenticate.socketTimeout=120s
-# The tiers do not verify the bytecode of Spark and Kafka at every start. The demo and the soak do.
-UNVERIFIED := -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
 SPARK_CLASSES := $(VENV)/spark-classes.jsa
-SPARK_WORKERS ?= 2
-LONG_WORKERS ?= auto
 
 RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildcard rust/*/Cargo.toml) Cargo.toml Cargo.lock
 
@@ -183,43 +179,36 @@ test: java ## lints, types, the cheap tests and whole paths on real servers
 
 test-all: test test-others ## every tier: all tests except the soak (about an hour on two slow cores)
 
-# The Python tests often wait for servers, and the Rust compiler uses that time.
-test-others: install browser pgbouncer ## the tiers that `make test` leaves out; it goes on after a tier has failed
-	+@status=0; $(TOGETHER) --keep-going test-costly test-rust || status=1; \
-		$(MAKE) --no-print-directory test-alone && exit $$status
+# This script has the command of each tier, and their order.
+SCHEDULE = tests/tiers/schedule.py $(@:test-%=%)
+RUN_TIERS = $(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python $(SCHEDULE)
 
-# Spark's tests often wait for triggers, and the long tier uses that time.
-test-costly: ## test-servers, and then test-spark beside test-long
-	+@status=0; $(MAKE) --no-print-directory OVERLAP= test-servers || status=1; \
-		$(TOGETHER) --keep-going LONG_WORKERS=$$(nproc) test-spark test-long && exit $$status
-
-BUDGETED = $(TESTING) $(PYTHON) tests/tiers/budget.py $(@:test-%=%)
-# tests/tiers/selection.py selects the tests, and scheduling.py beside it forms the groups and orders them.
-TIER = JDK_JAVA_OPTIONS='$(SHORT_JVM) $(UNVERIFIED) $(CLASS_ARCHIVE)' $(BUDGETED) $(BIN)/python -m pytest --tier $(@:test-%=%) $(RECORDED)
-workers = --numprocesses $(1) --dist loadgroup --no-loadscope-reorder
+test-others: install browser pgbouncer $(SPARK_CLASSES) ## the tiers that `make test` leaves out; it goes on after a tier has failed
+	$(RUN_TIERS)
 
 test-everyday: install browser ## the tests of `make test`, without lints and types
-	$(TIER) $(call workers,auto)
+	$(RUN_TIERS)
 
 test-long: install ## the costly tests that need no server, and the random comparisons in full
-	$(TIER) $(call workers,$(LONG_WORKERS))
+	$(RUN_TIERS)
 
 test-servers: install browser pgbouncer ## the tests on PostgreSQL, Kafka, message brokers and Chromium
-	$(TIER) $(call workers,auto)
+	$(RUN_TIERS)
 
-test-spark: CLASS_ARCHIVE = -XX:SharedArchiveFile="$(abspath $(SPARK_CLASSES))"
 test-spark: install $(SPARK_CLASSES) ## the tests on Spark
-	$(TIER) $(call workers,$(SPARK_WORKERS)) $$(grep -rli --include 'test_*.py' spark tests | LC_ALL=C sort)
+	$(RUN_TIERS)
 
 test-alone: install ## the few tests that need an idle machine
-	$(TIER) $$(grep -rl --include 'test_*.py' mark.alone tests)
+	$(RUN_TIERS)
+
+test-rust: ## rust-lint and rust-tests, with their budget
+	$(TESTING) $(PYTHON) $(SCHEDULE)
 
 # Tests that read ../shared are marked as ignored, so that a run without it reports them.
 WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
-CARGO_TEST := cargo test --workspace --exclude sardonyx-py --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
 
-test-rust: ## rustfmt, clippy and the tests of the Rust crates (the bindings are tested from Python)
-	$(PLAIN_ZSTD) $(BUDGETED) nice $(SHELL) -c '$(RUST_LINT) && $(CARGO_TEST)'
+rust-tests: ## the tests of the Rust crates (the bindings are tested from Python)
+	$(PLAIN_ZSTD) $(CARGO) test --workspace --exclude sardonyx-py --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
 	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
 
 costs: ## record the costs that the last run of each tier has measured; they decide which tests are cheap
@@ -268,10 +257,9 @@ lint: $(VENV)/.developing ## formatting and lints of Python, the import layers, 
 	PYTHONPATH=python $(BIN)/lint-imports --no-cache
 	$(BIN)/python -m tests.support.private_spark
 
-RUST_LINT := cargo fmt --all --check && cargo clippy --workspace --all-targets --locked --quiet -- -D warnings -D missing-docs
-
 rust-lint: ## formatting and lints of Rust
-	export $(PLAIN_ZSTD); $(RUST_LINT)
+	cargo fmt --all --check
+	$(PLAIN_ZSTD) $(CARGO) clippy --workspace --all-targets --locked --quiet -- -D warnings -D missing-docs
 
 types: $(VENV)/.developing ## strict types of the package
 	nice -n 19 $(BIN)/mypy

@@ -1,5 +1,6 @@
 """The tiers and the soak together hold every test, and `make test-all` and the workflow run every tier."""
 
+import asyncio
 import re
 import subprocess
 import sys
@@ -8,7 +9,7 @@ from collections import defaultdict
 import pytest
 import yaml
 
-from tests.tiers import budget, costs, selection
+from tests.tiers import budget, costs, schedule, selection
 from tests.tiers.costs import Cost
 from tests.tiers.selection import COLLECTED, TIERS, WHOLE_PATHS, tiers_of
 
@@ -84,8 +85,25 @@ def commands(repository, *targets):
     return subprocess.run(dry_run, cwd=repository, capture_output=True, text=True, check=True).stdout
 
 
+def scheduled(repository, *targets):
+    """The commands that the schedule would run for some targets of make."""
+    names = re.findall(r"schedule\.py (\w+)", commands(repository, *targets))
+    dry_runs = ([sys.executable, "tests/tiers/schedule.py", "--dry-run", name] for name in names)
+    return "".join(subprocess.check_output(dry_run, cwd=repository, text=True) for dry_run in dry_runs)
+
+
+def test_the_schedule_goes_on_after_a_failure_and_names_it(repository, tmp_path, monkeypatch):
+    def command(tier, **_):
+        return [sys.executable, "-S", "-c", f"open(r'{tmp_path / tier}', 'w'); raise SystemExit({tier == 'servers'})"]
+
+    monkeypatch.chdir(repository)
+    monkeypatch.setattr(schedule, "command", command)
+    assert asyncio.run(schedule.run(schedule.OTHERS)) == ["servers"]
+    assert {file.name for file in tmp_path.iterdir()} == {*TIERS, "rust"} - {"everyday"}
+
+
 def test_every_test_is_in_a_tier_that_make_runs_or_in_the_soak(repository, collected):
-    run = set(re.findall(r"--tier (\w+)", commands(repository, "test-all")))
+    run = set(re.findall(r"--tier (\w+)", scheduled(repository, "test-all")))
     assert run == set(TIERS)
     for item in collected:
         tiers = tiers_of(item)
@@ -153,11 +171,11 @@ def test_fixtures_and_costs_decide_the_tier(tier, repository, tmp_path, monkeypa
 
 
 def test_each_tier_has_a_budget_and_a_job(repository):
-    budgeted = re.findall(r"budget\.py (\w+)", commands(repository, "test-all"))
+    budgeted = re.findall(r"budget\.py (\w+)", scheduled(repository, "test-all"))
     assert sorted(budgeted) == sorted(budget.BUDGET_MINUTES) == sorted([*TIERS, "rust"])
     job = yaml.safe_load((repository / ".github" / "workflows" / "ci.yml").read_text())["jobs"]["test"]
     targets = re.findall(r'"(test[\w-]*)', job["strategy"]["matrix"]["targets"])
-    assert sorted(re.findall(r"budget\.py (\w+)", commands(repository, *targets))) == sorted(budgeted)
+    assert sorted(re.findall(r"budget\.py (\w+)", scheduled(repository, *targets))) == sorted(budgeted)
 
 
 def test_demo_and_test_share_one_build(repository):
