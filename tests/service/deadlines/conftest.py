@@ -7,6 +7,7 @@ import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.service.accounts import tenants
+from sardonyx.service.intake import rebuilds, stage
 from sardonyx.store.scope import Tenant
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, stop_jobs
@@ -109,6 +110,13 @@ def past(rig):
     """The rig a week ago: a timestamp ahead of the machine's clock would not move the watermark."""
     rig.clock.move(timedelta(days=-7))
     return rig
+
+
+@pytest.fixture
+def stepwise(monkeypatch):
+    """A registration leaves the replay to the test, and each turn takes one step."""
+    monkeypatch.setattr(stage, "_REBUILD_SECONDS", 0)
+    monkeypatch.setattr(rebuilds, "_TURN_SECONDS", (0, 0))
 
 
 on_both = pytest.mark.parametrize("rig", ["sqlite", "postgresql"], indirect=True)

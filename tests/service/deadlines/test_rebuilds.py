@@ -7,7 +7,6 @@ import sqlalchemy as sa
 
 from sardonyx import Document, Subscription
 from sardonyx.service.accounts import editing
-from sardonyx.service.intake import rebuilds, stage
 from sardonyx.store import tables
 from tests.service.deadlines.conftest import (
     GRACE,
@@ -46,13 +45,6 @@ def rebuilt_states(rig):
 def take_turns(rig, count):
     """Returns whether the replay has more to do."""
     return all(rig.service.stages.publishing.rebuild_joins() for _ in range(count))
-
-
-@pytest.fixture
-def stepwise(monkeypatch):
-    """A registration leaves the replay to the test, and each turn takes one step."""
-    monkeypatch.setattr(stage, "_REBUILD_SECONDS", 0)
-    monkeypatch.setattr(rebuilds, "_TURN_SECONDS", (0, 0))
 
 
 @pytest.mark.combinations_in_soak

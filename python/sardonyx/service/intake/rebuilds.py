@@ -97,7 +97,8 @@ class Rebuilds:
         if broker is not None and broker.index.join_meaning(rows[0].subscription_id) is not None:
             if running is None or running[0].broker is not broker:
                 write = partial(self._publisher.write_joined, owner)
-                replay = Replay(self._store, memory, owner, broker, rows, write, self._selective_streams)
+                streams = (self._selective_streams, lambda: self._publisher.timekeeper.pauses.dated)
+                replay = Replay(self._store, memory, owner, broker, rows, write, *streams)
                 running = (replay, replay.steps())
             replay, steps = running
             for _ in steps:
@@ -135,4 +136,4 @@ class Rebuilds:
         if fits:
             memory.attach(owner, state)
             self._deadlines.measure([owner])
-            self._publisher.timekeeper.frontiers.expire()
+            self._publisher.timekeeper.note_rebuilt(owner)

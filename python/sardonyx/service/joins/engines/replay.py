@@ -24,6 +24,7 @@ from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_join
 from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, from_microseconds, to_microseconds
+from sardonyx.service.joins.engines.replayed_frontiers import ReplayedFrontiers
 from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_absences, settle_others
 from sardonyx.settings import microseconds
 from sardonyx.store import Store, join_advances, join_rebuilds
@@ -65,18 +66,20 @@ class Replay:
        them is late.
     2. The deadlines of both, and the log, show which results are no news (see `settling`).
     3. The documents since the edit are joined in the order in which the owner's engine got them, and their pairs are
-       written, unless the log has them.
+       written, unless the log has them. No deadline could fire meanwhile, so an undated reply among these documents
+       counts even if it is too late for the new window (see `ReplayedFrontiers`).
 
     Nothing else is stored, so a replay that is interrupted starts again. Its deadlines fire once `state` is attached.
     """
 
     def __init__(
         self, store: Store, memory: JoinMemory, owner: str, broker: Broker, rebuilds: Sequence[Any], write: WriteJoined,
-        selective_streams: Callable[[], Collection[str]],
+        selective_streams: Callable[[], Collection[str]], dated_streams: Callable[[], Collection[str]],
     ) -> None:  # fmt: skip
         """`rebuilds` are rows of `join_rebuilds.due`, whose joins the `broker` has.
 
-        `selective_streams` gives the streams of which only the documents that some subscription wanted are stored.
+        `selective_streams` gives the streams of which only the documents that some subscription wanted are stored,
+        and `dated_streams` the streams whose documents state their time.
         """
         self._store, self._memory, self._owner, self.broker, self._write = store, memory, owner, broker, write
         self.rebuilds, self._edit, self._selective_streams = rebuilds, rebuilds[0], selective_streams
@@ -93,6 +96,12 @@ class Replay:
         named = [stream for stream in read if stream is not None and (readable is None or stream in readable)]
         self._streams = readable if None in read else named
         self._unbegun = sorted((row for row in rebuilds if row.began_us), key=lambda row: row.began_us, reverse=True)
+        self._frontiers = ReplayedFrontiers(dated_streams)
+        self._can_hold = _accepts_early_replies(self._engine.index, names)
+        self._earlier = {row.subscription_id: json.loads(row.settled) for row in rebuilds if row.settled}
+        """By subscription id, the `settled` of the previous rebuild."""
+        self._held = {(after, last) for each in self._earlier.values() for after, last in each.get("held", ())}
+        """For each earlier rebuild, the numbers of the last document before its edit and before its end."""
         self._written: set[str] = set()
         """The ids of the notifications in the log."""
         self._written_for = defaultdict[tuple[str, int | None], set[str]](set)
@@ -103,7 +112,7 @@ class Replay:
         self._ahead_us = max([settings["ahead_us"], *settings["ahead_us_by_stream"].values()])
         self.state = RebuiltState(self._engine, {}, self._reach_us + self._ahead_us, -FOREVER_US)
         self.settled: dict[str, str] = {}
-        """By subscription id, what to store for its next rebuild."""
+        """By subscription id, the JSON to store for the next rebuild of the join."""
         self.gaps: dict[str, list[Gap]] = {}
         """By subscription id, the parts of its window that the store lacks."""
         self.was_full = False
@@ -126,9 +135,8 @@ class Replay:
     def steps(self) -> Iterator[None]:
         """Do the work, and yield where other work may run. At the end, `state` reflects all stored documents."""
         open_from_us, held_us, fired_us = self._former_progress()
-        earlier = {row.subscription_id: json.loads(row.settled) for row in self.rebuilds if row.settled}
-        self._note_widened({name: each["widened_us"] for name, each in earlier.items()})
-        earlier = {name: each for name, each in earlier.items() if each["until_us"] > -FOREVER_US}
+        self._note_widened({name: each["widened_us"] for name, each in self._earlier.items()})
+        earlier = {name: each for name, each in self._earlier.items() if each["until_us"] > -FOREVER_US}
         # The overdue deadlines of a recent rebuild may not have fired yet.
         recent_us = (each["until_us"] + 1 for each in earlier.values() if each["edit_us"] > open_from_us - _DAY_US)
         from_us = min(open_from_us, *recent_us, FOREVER_US)
@@ -141,10 +149,12 @@ class Replay:
             times = EditTimes(*[-FOREVER_US] * 4)
         settled_earlier = {name: Settled(each["until_us"], each["requests"]) for name, each in earlier.items()}
         yield from self._settle(first, times, settled_earlier)
+        last = yield from self._catch_up()
+        spans = [*self._held, (self._edit.document, last)]
+        held = sorted((after, end) for after, end in spans if after < end and first <= end)
         for name, (until_us, requests, _) in self.state.joins.items():
             times_us = {"edit_us": open_from_us, "until_us": until_us, "widened_us": self._widened_us[name]}
-            self.settled[name] = json.dumps({**times_us, "requests": sorted(requests or ())})
-        yield from self._catch_up()
+            self.settled[name] = json.dumps({**times_us, "requests": sorted(requests or ()), "held": held})
         self._note_gaps(clock_us, times.open_from_us - self._longest_us)
         self.state.replayed_us = self._engine.clock_us or -FOREVER_US
 
@@ -163,13 +173,19 @@ class Replay:
             waiting.update(logged.advance.documents or ())
         for step in self._history((first - 1, 0), (edit.document, edit.advance), is_past=True):
             if not isinstance(step, Advance):
-                self._join_past([stored for stored in step if stored[0] not in waiting], first)
+                for is_held, stored in groupby((each for each in step if each[0] not in waiting), self._was_held):
+                    self._frontiers.prepare(self._engines, is_held=is_held)
+                    self._join_past(list(stored), first)
             elif step.pause is not None and self._has_absences:
-                for engine in self._engines:
-                    engine.pause(step.time_us, step.pause)
+                self._frontiers.report(self._engines, step.time_us, step.pause)
             yield
+        self._frontiers.prepare(self._engines, is_held=False)
         while self._unbegun:
             self._register(self._unbegun.pop())
+
+    def _was_held(self, stored: tuple[int, Document]) -> bool:
+        """Whether a document arrived during an earlier rebuild. If it counted as a reply then, it must count again."""
+        return self._can_hold and any(after < stored[0] <= last for after, last in self._held)
 
     def _settle(self, first: int, times: EditTimes, earlier: Mapping[str, Settled]) -> Iterator[None]:
         former = yield from fire_all(self._former)
@@ -269,7 +285,8 @@ class Replay:
                     kinds = {*output.errors["kind"].to_pylist(), *output.notifications["kind"].to_pylist()}
                     self.was_full |= not kinds.isdisjoint(("state_limit", "absence"))
 
-    def _catch_up(self) -> Iterator[None]:
+    def _catch_up(self) -> Generator[None, None, int]:
+        """Join the documents since the edit, and return the number of the last one."""
         position, tenant, gap = (self._edit.document, self._edit.advance), tenant_key(self._owner), FOREVER_US
         store = self._store
         while (end := (max(history.last_document(store), position[0]), join_advances.last(store))) > position:
@@ -277,7 +294,7 @@ class Replay:
             for step in self._history(position, end, is_past=False):
                 if isinstance(step, Advance):
                     if step.pause is not None:
-                        self._engine.pause(step.time_us, step.pause)
+                        self._frontiers.report([self._engine], step.time_us, step.pause)
                     with self._store.reading() as connection:
                         stored = history.documents_in(connection, step.documents or ())
                     self._join_new([(number, replace(each, arrival=step.advanced_at)) for number, each in stored])
@@ -286,10 +303,13 @@ class Replay:
                     self._join_new([stored for stored in step if (tenant, stored[0]) not in queued])
                 yield
             position = end
+        self._frontiers.prepare([self._engine], is_held=False)
+        return position[0]
 
     def _join_new(self, stored: _Stored) -> None:
         if not stored:
             return
+        self._frontiers.prepare([self._engine], is_held=self._can_hold)
         stored = [stored[at] for at in self._memory.given_to(self._owner, [document for _, document in stored])]
         withheld = Lookup(self._store).withheld([number for number, _ in stored])
         for is_withheld, group in groupby(stored, lambda each: each[0] in withheld):
@@ -318,7 +338,7 @@ class Replay:
         return written
 
     def _note_gaps(self, clock_us: int, start_us: int) -> None:
-        """Find what the joins lack, also from before `start_us`. Retention goes on during a replay, so this is last."""
+        """Find the gaps in the windows, also before `start_us`. Retention goes on during a replay, so this is last."""
         complete_since, joins = self._memory.complete_since(self._streams), dict(self.state.joins)
         deleted = [Gap(stream, since, is_deleted=True) for stream, since in complete_since.items()]
         selective = sorted(filter(self._reads, self._selective_streams()))
@@ -342,6 +362,16 @@ class Replay:
             complete_us = max([start_us, *(to_microseconds(gap.until) for gap in of_replies)])
             joins[name] = joins[name]._replace(uncertain_until_us=complete_us + (upper_us or 0) - (lower_us or 0))
         self.state.joins = joins
+
+
+def _accepts_early_replies(index: _core.Index, names: Sequence[str]) -> bool:
+    """Whether some of these joins are absences, and none of these absences has a positive lower bound.
+
+    A hold dates an undated reply back to just after its request, which would be too early for such a bound.
+    """
+    outlines = filter(None, (outline_of(index, name) for name in names))
+    lower_bounds_us = [outline.windows_us[-1][0] or 0 for outline in outlines if outline.is_absence]
+    return bool(lower_bounds_us) and max(lower_bounds_us) <= 1
 
 
 def _wanted(index: _core.Index, name: str) -> object:

@@ -75,6 +75,11 @@ class Recovery:
             if wait.end_us is not None and (next_us is None or next_us > wait.end_us):
                 wait.exempt.add(owner)
 
+    def end_exemptions(self, owner: str) -> None:
+        """Let `note_deadline` decide again for an owner, which has regained deadlines from before an outage."""
+        for wait in self._waits.values():
+            wait.exempt.discard(owner)
+
     def awaited(self, owner: str, dated: Collection[str]) -> Iterator[Outage]:
         """The outages whose retries an owner's absences wait for, given its dated streams. Thread-safe.
 

@@ -197,11 +197,26 @@ class Timekeeper:
         self.recovery.note_deadline(owner, engine.next_deadline_us)
         for outage in self._awaited_retries(owner, engine):
             since_us = self.recovery.keep_frontier(owner, outage, self._read_before(outage, engine))
+            since_us = min(since_us, self._first_undated_deadline_us(engine))
             if outage.cause == "down":
                 frontiers.setdefault(None, since_us)
             if (frontier_us := frontiers.get(outage.stream)) is not None:
                 frontiers[outage.stream] = min(frontier_us, since_us)
         return list(frontiers.items())
+
+    def _first_undated_deadline_us(self, engine: JoinEngine) -> int:
+        """The first due time among absences of undated streams. After an edit, it can be long before an outage."""
+        due_us = (
+            stream_set.next_deadline_us
+            for stream_set in engine.stream_sets()
+            if stream_set.has_absences and not any(map(stream_set.reads, self.pauses.dated))
+        )
+        return min(filter(None, due_us), default=_LAST_US)
+
+    def note_rebuilt(self, owner: str) -> None:
+        """Note that a rebuild has given an owner's engine deadlines, which may have to wait for retries."""
+        self.recovery.end_exemptions(owner)
+        self.frontiers.expire()
 
     def _read_before(self, outage: Outage, engine: JoinEngine) -> int:
         """The event time up to which documents had arrived before an outage. Timestamps may lag behind the clock."""
@@ -521,7 +536,7 @@ class Timekeeper:
         held = self._holding_outages(owner, streams := self._deadlines.streams_of(subscription_id))
         if outline.is_absence and pending and not held:
             due, retried = pending[0].due, visible_outages(self._awaited_retries(owner, broker.joins), streams, owner)
-            held = tuple(outage for outage in retried if outage.since <= due <= self._clock.now())
+            held = tuple(outage for outage in retried if due <= self._clock.now())
         return OpenDeadlines(count, pending[0].due if pending else None, held, pending)
 
     def _awaited_streams(self, owner: str, engines: Sequence[JoinEngine]) -> Collection[str] | None:
