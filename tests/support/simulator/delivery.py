@@ -4,9 +4,19 @@ The steps are computed, so a scenario stays valid when events or disturbances ar
 """
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from tests.support.simulator.disturbances import Backlog, Batching, Downtime, Edit, Outage, Rebuild, Restart, Retry
+from tests.support.simulator.disturbances import (
+    Backlog,
+    Batching,
+    Downtime,
+    Edit,
+    Outage,
+    Rebuild,
+    Restart,
+    Retry,
+    Shortening,
+)
 from tests.support.simulator.model import ARRIVAL_STREAMS, Event
 
 PROBE_SECONDS = 5
@@ -31,9 +41,11 @@ def steps(scenario):
     batching = next(iter(scenario.all(Batching)), None)
     ends = [each.end for each in scenario.all(Backlog | Outage)]
     ends += [each.second for each in scenario.all(Retry | Restart | Edit | Rebuild)]
-    downtime = scenario.all(Downtime)
+    shortenings = scenario.all(Shortening)
+    downtime = scenario.all(Downtime) + [Downtime(each.second, each.end, each.end, True) for each in shortenings]
     last = max([world.end, *ends, *(each.retried for each in downtime)])
     for second in range(last + 1):
+        yield from (each for each in shortenings if each.second == second)
         yield from (each for each in downtime if each.start == second)
         if any(each.start <= second < each.end for each in downtime):
             continue
@@ -61,7 +73,8 @@ class _Reader:
 
     def __init__(self, scenario):
         self._backlogs, self._outages = scenario.all(Backlog), scenario.all(Outage)
-        self._unread = list(scenario.world.events)
+        delayed = {name: each.end for each in scenario.all(Shortening) for name in each.transfers}
+        self._unread = [replace(event, written=delayed.get(event.id, event.written)) for event in scenario.world.events]
         self._read = {each.name: [] for each in scenario.world.inputs}
 
     def arrivals(self, second):

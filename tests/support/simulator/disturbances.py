@@ -92,6 +92,19 @@ class Rebuild:
     end: int
 
 
+@dataclass(frozen=True)
+class Shortening:
+    """The window for unpaid invoices is long until `second`. The runner is killed after `steps` of the replay.
+
+    The runner is off until `end`. Only then do the `transfers` arrive, which are too late for the short window.
+    """
+
+    second: int
+    steps: int
+    end: int
+    transfers: frozenset[str]
+
+
 def _span(random, world):
     start = random.choice((0, random.randint(0, world.end // 2)))
     return start, start + random.randint(world.end // 3, world.end) + 1
@@ -151,7 +164,14 @@ def _rebuilds(random, world):
     first, length = random.randint(world.end // 4, world.end), random.randint(2, 12)
     edits = [Rebuild(second, second + length) for second in (first, first + random.randint(1, 20))]
     kills = [Restart(edit.second + random.randint(1, length), is_crash=True) for edit in edits]
-    return [] if world.state_bytes else [*edits, *kills]
+    return [] if world.state_bytes else [*edits, *kills, *_shortening(random, world)]
+
+
+def _shortening(random, world):
+    """It follows all other edits and downtime, when the short window has ended for every invoice."""
+    transfers, second = [event.id for event in world.events if event.stream == "bank"], world.end + 110
+    steps = random.choice((0, 3, 1000))
+    return [Shortening(second, steps, second + 15, frozenset(transfers[::2]))] if transfers else []
 
 
 DISTURBANCES = {

@@ -15,7 +15,7 @@ from sardonyx.service.maintenance import Maintenance
 from sardonyx.store import Store, tables
 from tests.service.clock import SimulatedClock
 from tests.support.simulator import delivery
-from tests.support.simulator.disturbances import Downtime, Edit, Rebuild, Restart
+from tests.support.simulator.disturbances import Downtime, Edit, Rebuild, Restart, Shortening
 from tests.support.simulator.model import ARRIVAL_STREAMS, GRACE, HORIZON, moment
 from tests.support.simulator.outcome import left_over
 from tests.support.simulator.runners.hosting import Host
@@ -29,6 +29,8 @@ _RETRIES = 15 * 60
 _SLOW_STEPS = 6
 """The steps of a slow replay between two looks at the deadlines."""
 _BLOCK_ROOT = re.compile(r"(?<![\w<\[\]/:])\w*/[\w:*]+(?=[\[ ]|$)")
+_SHORT_WINDOW, _LONG_WINDOW = "-8.5 s TO 8.5 s", "-8.5 s TO 1 h"
+"""The window for unpaid invoices after and before a `Shortening`."""
 STREAM_SETTINGS = {"invoices": {"profile": "ubl", "clock": "arrival"}, "bank": {"clock": "arrival"}}
 
 
@@ -53,7 +55,12 @@ class _Run:
     def __init__(self, scenario, folder):
         self._scenario, self._world, self._clock = scenario, scenario.world, SimulatedClock()
         self._clock.move(moment(0) - self._clock.now())
-        self._host = Host(scenario.world, folder, self._clock)
+        if scenario.all(Shortening):
+            queries = (
+                replace(each, text=each.text.replace(_SHORT_WINDOW, _LONG_WINDOW)) for each in self._world.queries
+            )
+            self._world = replace(self._world, queries=tuple(queries))
+        self._host = Host(self._world, folder, self._clock)
         self._database = folder / "data" / "sardonyx.db"
         self._sources, self._bystanders = {}, set()
         self._slow_until = 0
@@ -62,7 +69,7 @@ class _Run:
         try:
             await self._start()
             await self._host.subscribe()
-            if self._scenario.all(Rebuild):
+            if self._scenario.all(Rebuild | Shortening):
                 self._backdate_subscriptions()
             for step in delivery.steps(self._scenario):
                 await self._wait_until(step.second)
@@ -79,10 +86,12 @@ class _Run:
                         self._edit(step.query, step.is_removal)
                     case Rebuild():
                         self._reword(step)
+                    case Shortening():
+                        self._shorten(step)
                     case _:
                         await self._read(step)
             # After a crash, all time since the last heartbeat counts as downtime, and is waited for again.
-            waits = [2 * each.end for each in self._scenario.all(Downtime)]
+            waits = [2 * each.end for each in self._scenario.all(Downtime | Shortening)]
             waits += [2 * each.second for each in self._scenario.all(Restart)]
             return await self._finish(max([step.second + HORIZON, *waits]) + 2 * GRACE)
         finally:
@@ -122,6 +131,13 @@ class _Run:
             own = (query for query in joins if query.tenant == owner)
             edited = [replace(query, text=_BLOCK_ROOT.sub(rf"\g<0>[not(e{edit.second})]", query.text)) for query in own]
             assert not self._host.service.account(owner).register_many(each.subscription for each in edited).refused
+
+    def _shorten(self, shortening):
+        for query in (each for each in self._scenario.world.queries if _SHORT_WINDOW in each.text):
+            self._host.service.account(query.tenant).register(query.subscription)
+        for _ in range(shortening.steps):
+            if not self._host.service.stages.publishing.rebuild_joins():
+                break
 
     async def rebuild_joins(self):
         """In place of the service's job, which would finish a replay before any document or kill could meet it."""
@@ -175,7 +191,7 @@ class _Run:
         await self._wait_until(end, polls=True)
         outcome = self._host.outcome()
         # The state of a bystander would stay for its longer window, and a rebuilt state for another hour.
-        if not self._scenario.all(Edit | Rebuild):
+        if not self._scenario.all(Edit | Rebuild | Shortening):
             if self._scenario.all(Restart | Downtime):
                 end += _RETRIES
             for second in (end, end + GRACE):
