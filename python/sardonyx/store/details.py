@@ -23,7 +23,8 @@ class Outage:
     """A time in which documents may not have reached the service."""
 
     cause: OutageCause
-    """`down` for the service itself; a source is `failing` or `paused`, or has a `backlog`.
+    """`down` if the service itself was stopped, too busy or unable to write. A source is `failing` or `paused`,
+    or has a `backlog`.
 
     An absence also names when a document `bypassed` the service or was `refused`, when a source has `lost` documents,
     when its state was `rebuilt`, when its reply may have `overtaken` its request, and since when a derived stream is
@@ -55,15 +56,17 @@ class Outage:
             return f"No join has published to the stream {self.stream} since {since} UTC."
         if self.cause == "overtaken":
             return f"A reply arrived shortly before its request, which has no timestamp and arrived at {since} UTC."
-        who = "A source" if self.source is None else f"The source {self.source}"
-        who = "The service" if self.cause == "down" else f"{who} of the stream {self.stream}" if self.stream else who
+        who = ("A source" if self.source is None else f"The source {self.source}") + of_stream
+        state: str = self.cause
+        if self.cause == "down":  # the service only knows that its time stood still, and not why
+            who, state = "The service", "stopped, too busy or unable to write"
         if self.cause == "lost":
             until = f"{self.until or self.since:%Y-%m-%d %H:%M:%S}"
             return f"{who} may have lost documents between {since} and {until} UTC."
         if self.until is None:
-            state = "has had unread documents" if self.cause == "backlog" else f"has been {self.cause}"
+            state = "has had unread documents" if self.cause == "backlog" else f"has been {state}"
             return f"{who} {state} since {since} UTC."
-        state = "had unread documents" if self.cause == "backlog" else f"was {self.cause}"
+        state = "had unread documents" if self.cause == "backlog" else f"was {state}"
         return f"{who} {state} between {since} and {self.until:%Y-%m-%d %H:%M:%S} UTC."
 
 

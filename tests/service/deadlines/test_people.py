@@ -33,7 +33,7 @@ def test_a_mail_and_a_feed_say_what_happened(rig, mailbox):
     assert absence["Subject"] == "Uncertain: No ship followed order 1 within 1 minute"
     lines = absence.text.splitlines()
     assert lines[:2] == ["The deadline was 2025-05-01 00:01:00 UTC.", "The awaited document may have been missed."]
-    assert lines[2].startswith("The service was down between ")
+    assert lines[2].startswith("The service was stopped, too busy or unable to write between ")
     assert "id: 1" in lines
     entry = fromstring(atom(rig.service, "watch", rig.told(), "http://host")).find("{*}entry")
     assert entry.findtext("{*}title") == absence["Subject"]
