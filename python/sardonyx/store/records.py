@@ -330,12 +330,19 @@ class StoredLetter:
     """Whether the document can be published again from here."""
     document: int | None = None
     """The number of the document, if it is stored."""
+    is_matchable: bool = True
+    """Whether its subscription exists and is no join, so that it can be matched with a single document."""
 
     @property
-    def can_retry(self) -> bool:
+    def is_undecided(self) -> bool:
         """Whether it is about a subscription that was undecided on a stored document."""
         is_pair = self.document is not None and self.subscription_id is not None and self.endpoint is None
         return is_pair and self.kind != "once_per"
+
+    @property
+    def can_retry(self) -> bool:
+        """Whether its subscription can be matched with the stored document again."""
+        return self.is_undecided and self.is_matchable
 
 
 @dataclass(frozen=True, slots=True)

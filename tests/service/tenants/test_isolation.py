@@ -210,6 +210,7 @@ def test_notices_go_to_their_tenant(site):
     (notice,) = a.get("/v1/notifications?subscription_id=notices")
     assert notice["stream"] == "notices"
     assert "The subscription news is suspended, with 1 more" in notice["payload"]
+    assert "remove the cause and resume it" in notice["payload"]
     assert (len(a.told("news")), b.told("notices"), operator.told("any")) == (1, [], ["n1"])
 
 

@@ -149,6 +149,18 @@ def test_an_undecided_pair_can_be_retried(site):
     assert (a.get("/v1/dead-letters"), a.ask("POST", first).status_code) == ([], 404)
 
 
+def test_no_retry_is_offered_for_the_dead_letter_of_a_join(site):
+    operator = site.start(**SMALL)
+    a = site.tenant("a", cost_limit=1000)
+    a.subscribe("pairs", "shop/*->o[.//*->a] JOIN{a = b, 1 h} shop/*->p[.//*->b]", language="xscl")
+    operator.publish("shop", "1", f"<order>{''.join(f'<i>{number}</i>' for number in range(2000))}</order>")
+    (letter,) = a.get("/v1/dead-letters")
+    assert (letter["kind"], letter["can_retry"]) == ("cost_limit", False)
+    assert "a join cannot be retried" in a.refused(422, "POST", f"/v1/dead-letters/{letter['number']}")
+    for path in ("/dead-letters?kind=cost_limit", f"/dead-letters/{letter['number']}"):
+        assert 'value="publish"' not in a.get(path)
+
+
 def fill(operator):
     operator.publish_many("news", {f"n{n}": f"<n><id>{n}</id>{'x' * 20_000}</n>" for n in range(100)})
 

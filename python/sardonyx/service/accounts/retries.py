@@ -50,19 +50,19 @@ def retry(
     Raises `InvalidFieldError`.
     """
     letter = queries.dead_letter(number)
-    stored = queries.document(letter.document or 0) if letter is not None and letter.can_retry else None
+    stored = queries.document(letter.document or 0) if letter is not None and letter.is_undecided else None
     if letter is None or stored is None:
         return None
     name = str(letter.subscription_id)
     known = queries.subscription(name)
     if known is None:
         raise InvalidFieldError("it has been removed; discard the dead letter", subscription_id=name)
+    if known.subscription.language == "xscl":
+        raise InvalidFieldError("a join cannot be retried, since its state has moved on", subscription_id=name)
     if known.paused:
         raise InvalidFieldError("it is paused; resume it first", subscription_id=name)
     if known.suspended_at is not None:
-        raise InvalidFieldError("it is suspended; register it again first", subscription_id=name)
-    if known.subscription.language == "xscl":
-        raise InvalidFieldError("a join cannot be retried, since its state has moved on", subscription_id=name)
+        raise InvalidFieldError("it is suspended; resume it first", subscription_id=name)
     document = Document(stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at)
     found = alone(queries, known.subscription, owner.budget(stored.size)).match([document])
     published = Published(stored.document_id, stored.stream, generation, stored.number)

@@ -15,7 +15,7 @@ from sardonyx.service.console.rendering import counted, place
 from sardonyx.service.console.states import NO_CHANNEL, address_of, can_use_channel, delivery_state
 from sardonyx.service.notices.condition_texts import readable_sizes
 from sardonyx.service.notices.conditions import KINDS
-from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
+from sardonyx.service.notices.remedies import CONDITION_REMEDIES, SUSPENSION_REMEDY, letter_kind
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import Cause
 from sardonyx.store.scope import tenant_of
@@ -117,9 +117,8 @@ def _alerts(account: Account) -> Iterator[tuple[_Key, Entry]]:
     found, is_last = next(account.subscription_parts(only_suspended=True, limit=_LISTED + 1))
     for known in found[:_LISTED]:
         name, title = known.subscription.subscription_id, f"The alert “{known.shown_name}” is suspended"
-        remedy = "It matches nothing until you change it, or remove the cause and resume it."
-        action = "Open the alert", place("subscriptions", name)
-        yield ("alert", name), Entry("bad", title, [known.suspended_reason or ""], remedy, action, known.suspended_at)
+        reasons, action = [known.suspended_reason or ""], ("Open the alert", place("subscriptions", name))
+        yield ("alert", name), Entry("bad", title, reasons, SUSPENSION_REMEDY, action, known.suspended_at)
     if len(found) > _LISTED or not is_last:
         action = "List them all", place("subscriptions", suspended="true")
         yield ("alert",), Entry("bad", "More alerts are suspended", action=action)

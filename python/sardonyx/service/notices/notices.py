@@ -24,6 +24,7 @@ from sardonyx.service.notices.condition_texts import (
     title_of,
 )
 from sardonyx.service.notices.conditions import KINDS, Conditions, DueNotice
+from sardonyx.service.notices.remedies import SUSPENSION_REMEDY
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import suspension
 from sardonyx.store.details import Outage
@@ -219,9 +220,7 @@ class Notices:
         first = group[0]
         name = owner.scope.shown(first.subscription_id)
         others = f", with {len(group) - 1:,} more" if len(group) > 1 else ""
-        text = (
-            f"The subscription {name} is suspended{others}: {first.reason}. Once the cause is gone, register it again."
-        )
+        text = f"The subscription {name} is suspended{others}: {first.reason}. {SUSPENSION_REMEDY}"
         if any(suspended.delay_seconds is not None for suspended in group):
             text += " Documents that still waited for its delay may not have been matched."
         _log.warning("tenant %s: %s", owner.tenant_id, _printable(text))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-__all__ = ["CONDITION_REMEDIES", "letter_kind"]
+__all__ = ["CONDITION_REMEDIES", "SUSPENSION_REMEDY", "letter_kind"]
 
 
 class LetterKind(NamedTuple):
@@ -15,7 +15,8 @@ class LetterKind(NamedTuple):
 
 
 _CORRECT = "Correct each document and publish it again, or ask the sender for a new copy."
-_CHANGE = "Change the alert so that it can read these documents, and then retry them."
+_RETRY = "and then retry them. Alerts on totals, pairs and missing replies cannot be retried."
+_CHANGE = f"Change the alert so that it can read these documents, {_RETRY}"
 _RAISE = "The operator can raise the limit that the message names."
 _LETTERS = {
     "not_well_formed": ("Documents are not well formed XML", _CORRECT),
@@ -36,7 +37,7 @@ _LETTERS = {
     ),
     "future_timestamp": ("Documents are dated in the future", "Check the sender's clock and time zone."),
     "state_limit": ("Totals and missing replies have run out of memory", f"Shorten their windows. {_RAISE}"),
-    "cost_limit": ("An alert needed too much work for some documents", "Simplify the alert, and then retry them."),
+    "cost_limit": ("An alert needed too much work for some documents", f"Simplify the alert, {_RETRY}"),
     "cast": ("An alert could not read a number or date", _CHANGE),
     "dynamic_error": ("An alert failed on some documents", _CHANGE),
     "once_per": ("An alert could not recognise repeats", "Change the key by which the alert recognises repeats."),
@@ -68,8 +69,11 @@ CONDITION_REMEDIES = {
 }
 """The remedies for the kinds of conditions whose messages give no advice."""
 
+SUSPENSION_REMEDY = "It matches nothing until you change it, or remove the cause and resume it."
+"""The advice for a suspended subscription, in its notice and on the page Health."""
+
 
 def letter_kind(kind: str) -> LetterKind:
     """The title and the remedy of any kind of dead letter."""
-    other = f"Documents could not be processed ({kind.replace('_', ' ')})", "Remove the cause, and then retry them."
+    other = f"Documents could not be processed ({kind.replace('_', ' ')})", f"Remove the cause, {_RETRY}"
     return LetterKind(*_LETTERS.get(kind, other))

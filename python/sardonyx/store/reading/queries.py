@@ -583,6 +583,9 @@ _LETTER = (
         for name in ("document_id", "stream")
     ),
     _letter.payload.is_not(None).label("has_payload"),
+    sa.exists()
+    .where(_subscription.subscription_id == _letter.subscription_id, _subscription.language != "xscl")
+    .label("is_matchable"),
 )
 
 
@@ -633,4 +636,5 @@ def _as_letter(row: Any) -> StoredLetter:
         row.refused_at,
         bool(row.has_payload),
         row.document,
+        bool(row.is_matchable),
     )
