@@ -111,6 +111,20 @@ def test_a_notice_says_that_a_stream_is_too_busy_to_look_for_earlier_replies(pas
     assert reported(past.service) == ["subscription-warning overtaking"]
 
 
+@pytest.mark.parametrize(("lower_bound", "is_warned"), [("-5 s", True), ("-15 min", False)])
+def test_the_advice_about_earlier_replies_asks_for_no_bound_that_the_window_has(
+    past, monkeypatch, lower_bound, is_warned
+):
+    monkeypatch.setattr("sardonyx.service.joins.details.overtaking._DOCUMENTS", 2)
+    past.start()
+    past.subscribe(UNSHIPPED.replace("1 min", f"{lower_bound} TO 1 s"))
+    send(past, ship(1, 0), ship(2, 0), order(3))
+    past.idle(9 + GRACE)
+    warnings = [each.text for each in past.service.stages.publishing.conditions.all().values()]
+    assert past.absent() == ["o3"]
+    assert ["begin at least 15 minutes before the request" in text for text in warnings] == [True] * is_warned
+
+
 @on_both
 @for_both_owners
 def test_a_pair_of_next_whose_partners_tie_is_uncertain_and_keeps_its_document(rig, tenant):

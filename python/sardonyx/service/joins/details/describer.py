@@ -17,7 +17,13 @@ from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
-from sardonyx.service.joins.details.overtaking import OvertakingSearch, downtime_before, overtaken, unjoined_since
+from sardonyx.service.joins.details.overtaking import (
+    OvertakingSearch,
+    counts_overtaking_replies,
+    downtime_before,
+    overtaken,
+    unjoined_since,
+)
 from sardonyx.service.joins.details.uncertain_totals import may_affect, may_depend_on_absence
 from sardonyx.service.joins.details.wording import Key, Wording
 from sardonyx.service.joins.engines.deadlines import Deadlines
@@ -454,13 +460,13 @@ class Describer:
     ) -> Collection[int]:
         """The requests whose reply arrived first. `earlier` has the ids of their chains' other documents.
 
-        Two kinds of join are skipped: derived documents are not stored, and without a key no reply can be assigned to a
-        request.
+        Three kinds of join are skipped: derived documents are not stored, without a key no reply can be assigned to a
+        request, and a window that begins early enough has counted such replies already.
         """
         join, running = self._joins[subscription_id], self._deadlines.find(subscription_id)
         if not (join and running) or join.outline.reads_derived:
             return ()
-        if not (join.outline.keys and join.outline.window_us):
+        if not (join.outline.keys and join.outline.window_us) or counts_overtaking_replies(join.outline):
             return ()
         streams, window_us = self._deadlines.streams_of(subscription_id), join.outline.window_us
         chains = None

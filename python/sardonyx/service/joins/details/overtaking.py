@@ -19,6 +19,7 @@ from itertools import product
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import SardonyxError
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import Document, Notification
 from sardonyx.publishing.references import Streams
 from sardonyx.publishing.tenants.bucket import Bucket
@@ -27,7 +28,7 @@ from sardonyx.store.details import Outage
 from sardonyx.store.lookup import Found, Lookup
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["OvertakingSearch", "downtime_before", "overtaken", "unjoined_since"]
+__all__ = ["OvertakingSearch", "counts_overtaking_replies", "downtime_before", "overtaken", "unjoined_since"]
 
 _RETRY_PERIOD = timedelta(minutes=15)
 """How long after downtime publishers may retry their failed documents. The join state assumes the same."""
@@ -45,7 +46,7 @@ _UNCHECKED = (
     "an absence could not be compared with all documents of the 15 minutes before its request, so it is not marked as "
     "uncertain if its reply came first"
 )
-_ADVICE = "publish requests with their timestamp, or give the window a negative lower bound"
+_ADVICE = "publish requests with their timestamp, or let the window begin at least 15 minutes before the request"
 _READS_DERIVED = (
     "an absence reads a derived stream and documents without a timestamp, so it is not marked as uncertain if its "
     "reply came before its request"
@@ -136,6 +137,12 @@ class OvertakingSearch:
 
     def _allowance(self, subscription_id: str) -> Bucket:
         return self._allowances.setdefault(prefix_in(subscription_id), Bucket(_now, _CPU_SHARE, _BURST_SECONDS))
+
+
+def counts_overtaking_replies(outline: JoinOutline) -> bool:
+    """Whether the window of an absence begins so early that it contains every reply which the search could find."""
+    lower_us, _ = outline.windows_us[-1]
+    return timedelta(microseconds=lower_us or 0) <= -_RETRY_PERIOD
 
 
 def unjoined_since(outages: Sequence[Outage], arrival: datetime) -> datetime:
