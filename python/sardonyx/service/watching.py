@@ -182,11 +182,12 @@ class Watch:
         while not self._is_closed and (
             found := watched.letters_after(self._store, self._last_letter or 0, PROFILE_DATE)
         ):
-            for prefix, kind, advised_stream, count, _, stream, message in found:
+            for prefix, kind, advised_stream, count, _, stream, document_id, message in found:
                 # The operator's own ids may look like those of a tenant.
                 owner = prefix if self._stages.tenants.get(tenant_of(prefix)) else ""
-                where = f"in the stream {stream.removeprefix(owner)}: " if stream else ""
-                text = f"{where}{message[:500]}"
+                where = [repr(document_id[:200])] if document_id else []
+                where += [f"in the stream {stream.removeprefix(owner)}"] if stream else []
+                text = f"{' '.join(where)}: {message[:500]}" if where else message[:500]
                 # Advice about a stream's clock has its own condition, so that no other dead letter displaces it.
                 reporter = self._conditions.about(owner, advised_stream or "")
                 reporter.event("dead-letters", text, cause=kind, count=count, logs=False)

@@ -231,11 +231,11 @@ def test_each_new_kind_of_dead_letter_is_told_to_its_owner(rig):
     rig.publish(order("x"), order("y"), Document("cut", "<secret", "private"))
     (own,) = rig.notices_after(minutes=1)
     assert (own.get("title"), "2 times" in own.text) == ("An alert failed on some documents", True)
-    assert own.get("cause") == "dynamic_error"
+    assert (own.get("cause"), "The last time: 'oy' in the stream shop: " in own.text) == ("dynamic_error", True)
     rig.become(None)
     rig.seen = 0
     (own,) = rig.notices_after(minutes=1)
-    assert (own.get("kind"), "in the stream private" in own.text) == ("dead-letters", True)
+    assert (own.get("kind"), "'cut' in the stream private: " in own.text) == ("dead-letters", True)
     rig.restart()
     rig.publish(Document("cut again", "<a", "shop"))
     assert rig.wait(days=6) == []

@@ -38,6 +38,8 @@ class Letters(NamedTuple):
     total: int
     last: int
     stream: str | None
+    document_id: str | None
+    """For a file, its name."""
     message: str
 
 
@@ -81,6 +83,7 @@ def letters_after(store: Store, number: int, advice: str) -> list[Letters]:
     counts = sa.select(*keys, sa.func.count().label("total"), sa.func.max(new.number).label("last"))
     groups = counts.group_by(*keys).subquery()
     newest = groups.join(tables.dead_letter, _letter.number == groups.c.last).outerjoin(tables.document)
-    asked = sa.select(groups, sa.func.coalesce(_letter.stream, _document.stream), _letter.message).select_from(newest)
+    names = (sa.func.coalesce(_letter[column], _document[column]) for column in ("stream", "document_id"))
+    asked = sa.select(groups, *names, _letter.message).select_from(newest)
     with store.reading() as connection:
         return [Letters(*row) for row in connection.execute(asked.order_by(groups.c.last))]
