@@ -14,6 +14,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import Document
 from sardonyx.service.accounts import consent, notices
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.finished_rules import is_finished_filter
 from sardonyx.service.accounts.rule_excerpts import excerpt_of
 from sardonyx.service.accounts.rule_watch import RuleWatch
 from sardonyx.service.clock import Clock
@@ -63,6 +64,9 @@ class Service(Account, OldService):
         """Set when delivery stops because another process has taken over."""
         self._maintenance, self._rule_watch = Maintenance(stages), RuleWatch(self)
         stages.channels.context.excerpt_of = lambda tenant, shown: excerpt_of(self.account(tenant), shown)
+        stages.channels.context.is_finished_filter = lambda tenant, stream, name: is_finished_filter(
+            self.account(tenant), stream, name
+        )
         self._tasks: list[asyncio.Task[None]] = []
         try:
             notices.check_settings(self)

@@ -100,11 +100,12 @@ async def save(
     replaces: bool = False,
     display_name: str | None = None,
     replay: bool = False,
+    words: str = "",
 ) -> str:
     """Register an alert or a rule, with a new endpoint if none fits, and return its id: by default, its words.
 
     An alert that it `replaces` stays paused, and its undelivered matches follow it to a new endpoint. `display_name`
-    and `replay` are those of `Account.register`.
+    and `replay` are those of `Account.register`. A new alert without a `name` is named after `words`, if given.
     Saving the same again changes nothing. No other subscription's schedule changes, and a refusal leaves nothing
     behind. Calls for one account must take turns. Raises `SubscriptionError`, `SettingsError` and `QuotaError`.
     """
@@ -112,7 +113,7 @@ async def save(
     endpoint, settings = await asyncio.to_thread(_endpoint_for, account, target, known)
     wishes = replace(_wishes(account, alert, endpoint, known), expect_every_seconds=target.expect_every_seconds)
     if not replaces:
-        name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name)
+        name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name, words or alert.words)
     status = {"display_name": display_name, "paused": None if replaces else False, "replay": replay}
     write_links = partial(set_links, subscription_ids=[account.scope.stored(name)], has_links=target.has_reader_links)
     async with AsyncExitStack() as undo:
@@ -165,11 +166,13 @@ def _wishes(account: Account, alert: Alert | Rule, endpoint: str | None, known: 
     return replace(wishes, once_per=None, once_per_seconds=None) if former is not None and former.is_once else wishes
 
 
-def _name_for(account: Account, alert: Alert | Rule, wishes: Delivery, delay: timedelta | None, given: str) -> str:
-    """A free name, or that of the same alert."""
+def _name_for(
+    account: Account, alert: Alert | Rule, wishes: Delivery, delay: timedelta | None, given: str, words: str
+) -> str:
+    """The `given` name or a free name made of `words`, or else the name of the same alert."""
     if given.startswith("@") or given in (".", ".."):
         raise InvalidFieldError(f"an alert cannot be called {given!r}; begin its name with a letter")
-    for name in [given] if given else _numbered(name_of_words(alert.words), " "):
+    for name in [given] if given else _numbered(name_of_words(words), " "):
         known = account.subscription(name)
         if known is None or replace(known, suspended_at=None).is_the_same(
             alert.subscription(account, name), wishes, delay

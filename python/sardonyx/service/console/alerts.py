@@ -23,6 +23,7 @@ from sardonyx.service.accounts import alerts
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import Alert, Target, alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
+from sardonyx.service.accounts.finished_rules import finished_rules
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.accounts.rule_coverage import Gap, gaps_of
@@ -31,7 +32,6 @@ from sardonyx.service.accounts.rule_safeguards import follow, second_of
 from sardonyx.service.accounts.rule_widening import widened
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
-from sardonyx.service.accounts.vocabulary import vocabularies
 from sardonyx.service.console.hints import ignored_area, remarks, why_none
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
@@ -151,7 +151,8 @@ def router(pages: Pages) -> APIRouter:
                     shown = await asyncio.to_thread(form.display_name, fields, alert)
                     name = await alerts.save(account, alert, target, fields.changes, replaces=True, display_name=shown)
                 else:
-                    name = await alerts.save(account, alert, target, fields.name, replay=bool(fields.replay))
+                    words, replay = await asyncio.to_thread(form.words_of, alert, fields.finished), bool(fields.replay)
+                    name = await alerts.save(account, alert, target, fields.name, replay=replay, words=words)
                 await follow(account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes)
         except SardonyxError as error:
             return await asyncio.to_thread(form.page, request, fields, error)
@@ -161,10 +162,9 @@ def router(pages: Pages) -> APIRouter:
 
 
 def _finished(account: Account, profile: str, title: str, stream: str) -> RuleFields:
-    for candidate in (vocabulary.profile for vocabulary in vocabularies(account.profile(stream))):
-        for rule in candidate.rules:
-            if (candidate.name, rule.title) == (profile, title):
-                return RuleFields.finished(account, candidate, rule, stream)
+    for candidate, rule in finished_rules(account.profile(stream)):
+        if (candidate.name, rule.title) == (profile, title):
+            return RuleFields.finished(account, candidate, rule, stream)
     raise HTTPException(404, f"the profile {profile!r} has no rule {title!r}")
 
 
@@ -209,7 +209,7 @@ class Form:
             "" if alert.area is None else as_written(alert.area),
             when={None: "now", _HOUR.total_seconds(): "hourly"}.get(known.delay_seconds, _KEPT),
             once="on" if alert.is_once else "",
-            name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
+            name="" if is_named_after(known.shown_name, self.words_of(alert, known.shown_name)) else known.shown_name,
             changes=name,
             safeguard="on" if widen or second_of(self._account, name) else "",
             rule=RuleFields.saved(proposed, widen=widen) if isinstance(proposed, Rule) else None,
@@ -255,13 +255,25 @@ class Form:
         """Whether the user has accepted a second alert; None if the form has offered none. Call `read` first."""
         return bool(fields.safeguard) if self._rule_form is not None and self._rule_form.offers_safeguard else None
 
+    def words_of(self, alert: Alert | Rule, name: str) -> str:
+        """The words for an alert's default name: the title of the finished rule `name`, unless that was adjusted."""
+        if isinstance(alert, Rule) and (stream := alert.documents.stream):
+            for profile, finished in finished_rules(self._account.profile(stream)):
+                if is_named_after(name, finished.title) and finished.title != alert.words:
+                    fields = RuleFields.finished(self._account, profile, finished, stream)
+                    with suppress(InvalidFieldError), self._account.metered():
+                        if RuleForm(self._account, fields).rule(None, is_once=False).sentence == alert.sentence:
+                            return finished.title
+        return alert.words
+
     def display_name(self, fields: Fields, alert: Alert | Rule) -> str | None:
         """The `display_name` to register a changed alert with. An empty field names the alert after its words."""
         known, former = self._known(fields.changes)
-        is_renamed = isinstance(alert, Rule) and alert.words != former.words  # registration follows only searches
-        if not (fields.name or is_renamed) and is_named_after(known.shown_name, former.words):
+        words, former_words = (self.words_of(each, known.shown_name) for each in (alert, former))
+        is_renamed = isinstance(alert, Rule) and words != former_words  # registration follows only searches
+        if not (fields.name or is_renamed) and is_named_after(known.shown_name, former_words):
             return None
-        name = fields.name or name_of_words(alert.words)
+        name = fields.name or name_of_words(words)
         return None if name == known.shown_name else "" if name == fields.changes else name
 
     def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:

@@ -227,6 +227,8 @@ class TransportContext:
     """For one message, a blocking function that gives a notification's reader links, or None if they are off."""
     excerpt_of: Callable[[str | None, StoredNotification], str] = lambda *_: ""
     """The records that a rule over clicked fields has matched, as lines of names and values. It blocks."""
+    is_finished_filter: Callable[[str | None, str | None, str], bool] = lambda *_: False
+    """Given a tenant, a stream and the name of an alert, whether that name is the title of a ready-made filter."""
 
 
 class Transport(ABC):

@@ -54,10 +54,11 @@ def item_of(
     if not (has_link := bool(link)):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
     title = facts.title or ": ".join(filter(None, (name, _name(shown, payload, text))))
-    if shown.result is None and not searches and (records := context.excerpt_of(tenant, shown)):
+    if records := (context.excerpt_of(tenant, shown) if shown.result is None and not searches else ""):
         has_more = len(text.splitlines()) > len(records.splitlines())
         text = f"{records}\n\nThe document:\n{text}" if has_more else records
-        title = f"{name}: {title}" if facts.headline else title  # a headline names the document, and not the record
+    if facts.headline and (records or context.is_finished_filter(tenant, shown.stream, name)):
+        title = f"{name}: {title}"  # a headline names the document, and not what is wrong with it
     fields = tuple((one_line(label), one_line(value)) for label, value in facts.fields)
     if (pair := context.pair_of(tenant, shown)) is not None:
         sides = (f"{label}:\n{readable(xml)}" for label, xml in pair.sides)
