@@ -68,17 +68,19 @@ class Settled(NamedTuple):
 
 @dataclass(slots=True)
 class RebuiltState(Generic[_E]):
-    """An engine with the rebuilt joins, and with those that publish the streams which they read."""
+    """An engine with the rebuilt joins, and with the joins that publish their input streams."""
 
     engine: _E
     joins: Mapping[str, Settled]
-    """The joins that it answers for. The mapping is replaced whole, since other threads read it."""
+    """The joins for which this state answers. The mapping is replaced whole, since other threads read it."""
     reach_us: int
     """The longest time from a document to a result that depends on it."""
     replayed_us: int
     """The largest timestamp of the replay."""
     until_us: int = FOREVER_US
     """The main engine answers after this time, which the first document after the replay decides."""
+    ended_us: int = -FOREVER_US
+    """When the replay ended, by the runner's clock. Earlier deadlines could not fire on time."""
 
     def follow(self, index: _core.Index) -> None:
         """Give up the joins that the main engine's index has changed or removed, and adopt its publishers."""
@@ -201,7 +203,7 @@ def pack(main: bytes, states: Sequence[RebuiltState[_E]]) -> bytes:
     """The saved state of a main engine together with its rebuilt states."""
     saved = [state.engine.save() for state in states]
     head = [
-        (len(content), state.joins, state.reach_us, state.replayed_us, state.until_us)
+        (len(content), state.joins, state.reach_us, state.replayed_us, state.until_us, state.ended_us)
         for state, content in zip(states, saved, strict=True)
     ]
     return b"".join([_MAGIC, json.dumps(head, default=sorted).encode(), b"\n", *saved, main]) if states else main

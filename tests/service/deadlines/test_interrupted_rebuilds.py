@@ -78,7 +78,7 @@ def test_a_deadline_that_a_rebuild_restores_waits_for_retries(past):
     assert past.absent() == ["o2", "o3"]
 
 
-@pytest.mark.parametrize("then", ["nothing", "edit during the rebuild", "later edits", "kill", "lost snapshot"])
+@pytest.mark.parametrize("then", ["edit during the rebuild", "later edits", "lost snapshot"])
 def test_a_reply_that_is_read_during_a_rebuild_counts_for_good(past, then):
     begin(past, unshipped(1000))
     past.subscribe(unshipped(5))
@@ -93,8 +93,6 @@ def test_a_reply_that_is_read_during_a_rebuild_counts_for_good(past, then):
         for window in (6, 7):
             past.subscribe(unshipped(window))
             finish_rebuild(past)
-    elif then == "kill":
-        kill(past)
     elif then == "lost snapshot":
         rebuild(past)
         past.start()

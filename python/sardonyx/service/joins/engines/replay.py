@@ -97,7 +97,7 @@ class Replay:
         self._streams = readable if None in read else named
         self._unbegun = sorted((row for row in rebuilds if row.began_us), key=lambda row: row.began_us, reverse=True)
         self._frontiers = ReplayedFrontiers(dated_streams)
-        self._can_hold = _accepts_early_replies(self._engine.index, names)
+        self._can_hold = any(each.has_absences for each in self._engine.stream_sets())
         self._earlier = {row.subscription_id: json.loads(row.settled) for row in rebuilds if row.settled}
         """By subscription id, the `settled` of the previous rebuild."""
         self._held = {(after, last) for each in self._earlier.values() for after, last in each.get("held", ())}
@@ -157,6 +157,7 @@ class Replay:
             self.settled[name] = json.dumps({**times_us, "requests": sorted(requests or ()), "held": held})
         self._note_gaps(clock_us, times.open_from_us - self._longest_us)
         self.state.replayed_us = self._engine.clock_us or -FOREVER_US
+        self.state.ended_us = to_microseconds(self._memory.now())
 
     def _note_widened(self, earlier_us: Mapping[str, int]) -> None:
         """An edit that keeps the documents which a join wants, such as one of its window, keeps the earlier time."""
@@ -362,16 +363,6 @@ class Replay:
             complete_us = max([start_us, *(to_microseconds(gap.until) for gap in of_replies)])
             joins[name] = joins[name]._replace(uncertain_until_us=complete_us + (upper_us or 0) - (lower_us or 0))
         self.state.joins = joins
-
-
-def _accepts_early_replies(index: _core.Index, names: Sequence[str]) -> bool:
-    """Whether some of these joins are absences, and none of these absences has a positive lower bound.
-
-    A hold dates an undated reply back to just after its request, which would be too early for such a bound.
-    """
-    outlines = filter(None, (outline_of(index, name) for name in names))
-    lower_bounds_us = [outline.windows_us[-1][0] or 0 for outline in outlines if outline.is_absence]
-    return bool(lower_bounds_us) and max(lower_bounds_us) <= 1
 
 
 def _wanted(index: _core.Index, name: str) -> object:

@@ -197,21 +197,26 @@ class Timekeeper:
         self.recovery.note_deadline(owner, engine.next_deadline_us)
         for outage in self._awaited_retries(owner, engine):
             since_us = self.recovery.keep_frontier(owner, outage, self._read_before(outage, engine))
-            since_us = min(since_us, self._first_undated_deadline_us(engine))
+            since_us = min(since_us, self._first_delayed_by_rebuild_us(engine))
             if outage.cause == "down":
                 frontiers.setdefault(None, since_us)
             if (frontier_us := frontiers.get(outage.stream)) is not None:
                 frontiers[outage.stream] = min(frontier_us, since_us)
         return list(frontiers.items())
 
-    def _first_undated_deadline_us(self, engine: JoinEngine) -> int:
-        """The first due time among absences of undated streams. After an edit, it can be long before an outage."""
-        due_us = (
+    def _first_delayed_by_rebuild_us(self, engine: JoinEngine) -> int:
+        """The first open deadline of undated streams that was overdue when its rebuild ended.
+
+        An edit can make a deadline due long before an outage, although only the outage has kept it from firing.
+        """
+        overdue_us = (
             stream_set.next_deadline_us
-            for stream_set in engine.stream_sets()
+            for state in engine.rebuilt
+            for stream_set in state.engine.stream_sets()
             if stream_set.has_absences and not any(map(stream_set.reads, self.pauses.dated))
+            if stream_set.next_deadline_us is not None and stream_set.next_deadline_us < state.ended_us
         )
-        return min(filter(None, due_us), default=_LAST_US)
+        return min(overdue_us, default=_LAST_US)
 
     def note_rebuilt(self, owner: str) -> None:
         """Note that a rebuild has given an owner's engine deadlines, which may have to wait for retries."""
