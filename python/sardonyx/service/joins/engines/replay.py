@@ -305,7 +305,7 @@ class Replay:
                 yield
             position = end
         self._frontiers.prepare([self._engine], is_held=False)
-        return position[0]
+        return int(position[0])
 
     def _join_new(self, stored: _Stored) -> None:
         if not stored:
