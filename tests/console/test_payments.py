@@ -287,7 +287,7 @@ def test_an_overdraft_is_found_in_the_last_balance_that_a_bank_states(site):
         "no balance": entry(NAMED),
     }
     user.publish_many("camt", {name: statement(name, content) for name, content in stated.items()})
-    assert user.told("Closing balance is below 0") == [
+    assert user.told("Overdrawn account") == [
         "booked",
         "available",
         "interim",
