@@ -188,7 +188,7 @@ def test_exploded_records_have_their_header_or_a_warning(names, limits, caplog):
         -1
     ]
     has_header = row["iban" if names == "short" else "stmt__head__iban"] == "x"
-    assert (has_header, "a header is a row of its own" in caplog.text) == (limits is None, limits is not None)
+    assert (has_header, "neither its header's values" in caplog.text) == (limits is None, limits is not None)
 
 
 def test_a_kind_with_only_text_has_a_table_of_its_name():
@@ -235,6 +235,32 @@ def test_a_draft_has_only_the_options_that_its_tables_need(others, options, has_
         assert tables["documents"]["document_id"][-1].as_py() == f"{paths[-1]}{'' if has_plain_id else '@0'}"
     for fields in ("draft.yaml", pickle.loads(pickle.dumps(tables.fields))):
         assert dict(read_tables(paths, fields, record=tables.record, linked="linked" in options)) == dict(tables)
+
+
+@NAMES
+@pytest.mark.parametrize("record", ["hdr|sale", "/e/hdr|/e/sale", "/e/*", "hdr|sale with ancestors"])
+def test_records_that_a_user_names_have_file_keys(names, record):
+    paths = files("<e><hdr c='EUR'/><sale a='1'/><hdr c='USD'/><sale a='2'/></e>")
+    (tables := read_tables(paths, record=record, names=names, linked=True)).save_fields("draft.yaml")
+    for kind, offsets in {"hdr": [3, 30], "sale": [17, 44]}.items():
+        keys = tables[kind].select(["document_id", "file_id", "file_offset"]).to_pylist()
+        assert [tuple(row.values()) for row in keys] == [(f"0.xml@{offset}", "0.xml", offset) for offset in offsets]
+    assert dict(read_tables(paths, "draft.yaml", linked=True)) == dict(tables)
+
+
+@NAMES
+@pytest.mark.parametrize("linked", [False, True])
+@pytest.mark.parametrize(
+    ("record", "other"), [("/posts/* with ancestors", "<posts n='0'/>"), ("/posts/*", "<posts>0</posts>")]
+)
+@pytest.mark.filterwarnings("ignore:1 value is in the column")
+def test_a_file_without_records_is_a_row_under_the_record_of_the_user(names, linked, record, other):
+    paths, options = files("<posts><post n='1'/><post n='2'/></posts>", other), {"names": names, "linked": linked}
+    (tables := read_tables(paths, record=record, **options)).save_fields("draft.yaml")
+    assert (tables["documents"]["document_id"][-1].as_py(), len(tables["dead_letters"])) == ("1.xml", 0)
+    assert dict(read_tables(paths, "draft.yaml", linked=linked)) == dict(tables)
+    if names == "short":
+        assert tables.schemas == read_tables(paths[0], record=record, **options).schemas
 
 
 def test_a_root_without_children_keeps_its_suffix_if_it_is_a_record():

@@ -13,7 +13,7 @@ import pyarrow as pa
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.drafts import Columns, Draft, Naming, find_dump
-from sardonyx.fields.drafts.dumps import WholeFiles, selects_any_child, whole_roots, with_roots
+from sardonyx.fields.drafts.dumps import WholeFiles, selects_any_child, with_roots
 from sardonyx.fields.drafts.outline import MOST_KINDS
 from sardonyx.fields.drafts.path_names import stable_prefix
 from sardonyx.fields.drafts.schemas import Schemas
@@ -30,7 +30,7 @@ from sardonyx.tables.sources import Source
 
 __all__ = ["Drafter", "new_draft"]
 
-_OFFSET = re.compile("@[0-9]+$")
+_RECORD_ID = re.compile("[@#][0-9]+$")
 _MOST_PATHS, _MOST_FACTS = 20_000, 400
 """How many paths, and facts about each, lead to a look at a document. Names that are data would have no end."""
 _DECIMAL_MARKS = {"comma", "grouped", "point"}
@@ -64,11 +64,7 @@ class Drafter:
         if self._dump is not None:
             reader = replace(reader, record=self._dump.record, is_whole=WholeFiles(self._dump.record, True))
             naming = replace(naming, dump=self._dump)
-        elif (
-            reader.record
-            and reader.has_ancestors
-            and (self._is_exact or (naming.linked and whole_roots(reader.record)))
-        ):
+        elif reader.record and selects_any_child(reader.record):
             reader = replace(reader, is_whole=WholeFiles(reader.record, False, includes_named_roots=self._is_exact))
         self._reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
         documents = self._to_learn(each_document(source.sample(reader)))
@@ -77,6 +73,7 @@ class Drafter:
             self._draft.sample(iter([later]))
         if not self._draft.documents and not schemas:
             cause = f": {with_hints(letters[0], reader)}" if letters else ""
+            cause = cause or (f": no file has an element {reader.record!r}" if reader.record else "")
             raise SettingsError(f"no document could be read, so there is nothing to draft the fields from{cause}")
         self._sampled_documents = self._draft.documents + len(letters)
         self.covers_input = not (source.is_pipe or self._draft.has_cut_document) and next(documents, None) is None
@@ -157,9 +154,10 @@ class Drafter:
         if self._separates_records():
             keys = " and ".join(layout.file_keys.names) if isinstance(layout, LinkedTables) else "the offset in the ids"
             yield (
-                "the files are split, so a header is a row of its own, and a record has neither its values nor a key "
-                f"of its group. Their order is in {keys}: if a file has several headers, join a record to the last one "
-                "before it. --record '/*' keeps files whole, within the limits of one document"
+                "the files are split into records. If some of these are headers of the others, or if they stand in "
+                f"groups, a record has neither its header's values nor a key of its group. Their order is in {keys}: "
+                "join a record to the last header before it. --record '/*' keeps files whole, within the limits of one "
+                "document"
             )
         if self._is_exact and self._naming.linked and not (self.is_saved or self._schemas):
             yield (
@@ -179,10 +177,12 @@ class Drafter:
         """The repaired documents that may shape the draft.
 
         Beside records without ancestors, a whole file such as `<posts>none</posts>` would become a second kind, and
-        move their columns. Its text is rescued instead.
+        move their columns. Under the user's own record, its attributes would take the short names of other columns. The
+        values of such a file are rescued instead.
         """
-        if self._dump is not None and not self._reader.has_ancestors:
-            documents = (item for item in documents if isinstance(item, DeadLetter) or _OFFSET.search(item.document_id))
+        may_move_columns = not self._reader.has_ancestors or (self._dump is None and not self._is_exact)
+        if self._reader.is_whole is not None and may_move_columns:
+            documents = (doc for doc in documents if isinstance(doc, DeadLetter) or _RECORD_ID.search(doc.document_id))
         return Repairer(self._reader.limits).documents(documents)
 
     def _drafted_columns(self) -> Columns:

@@ -20,6 +20,7 @@ from sardonyx.fields.declarations import declared
 from sardonyx.fields.drafts.dumps import (
     FoundDump,
     is_kind,
+    is_record,
     names_its_records,
     records_with_ancestors,
     selects_any_child,
@@ -321,7 +322,7 @@ def _records(node: Node, above: Steps, records: re.Pattern[str] | None) -> Itera
     steps = (*above, node.step)
     if records is None or node.step.startswith("@"):
         return
-    if records.search(path := "/" + "/".join(steps)) and not records.search(f"{path}/*"):
+    if is_record("/" + "/".join(steps), records):
         yield steps
     else:
         yield from (record for child in node.children for record in _records(child, steps, records))

@@ -32,6 +32,7 @@ __all__ = [
     "WholeFiles",
     "find_dump",
     "is_kind",
+    "is_record",
     "names_its_records",
     "records_with_ancestors",
     "selects_any_child",
@@ -205,9 +206,8 @@ class WholeFiles:
             return self.includes_unknown_roots or (self.includes_named_roots and root in whole_roots(self.record))
         if any(path.lstrip("/") in (root, "*") for path in paths):  # the root itself is a record
             return False
-        if len(start := content.peek(HEAD_BYTES)) == HEAD_BYTES:
+        if len(start := content.peek(HEAD_BYTES)) == HEAD_BYTES or not (text := _decoded(start)).startswith("<"):
             return False
-        text = _decoded(start)
         root_tag, *children = islice((tag for tag in _MARKUP.finditer(text) if tag["name"] and not tag["end"]), 2)
         if children:
             return False
@@ -242,10 +242,16 @@ def whole_roots(record: str | None) -> list[str]:
 
 def is_kind(path: str, record: str | None) -> bool:
     """Whether the array at a path holds the record itself, as a draft's arrays for the kinds of a dump do."""
-    if record is None or not re.match(r"/[^/|]+/\*", record):
+    if record is None or _paths(record) == ["/*"]:  # the files are not split
         return False
     records = records_with_ancestors(record) or re.compile("^/[^/]+$")
-    return records.search(path) is not None
+    ancestors = (path[: slash.start()] for slash in re.finditer("(?<!^)/", path))
+    return records.search(path) is not None and not any(is_record(each, records) for each in ancestors)
+
+
+def is_record(path: str, records: re.Pattern[str]) -> bool:
+    """Whether `records_with_ancestors` selects the elements at a path, rather than all their children."""
+    return records.search(path) is not None and records.search(f"{path}/*") is None
 
 
 def names_its_records(record: str | None) -> bool:
