@@ -42,6 +42,11 @@ def read(document: str, fields: dict[str, Any], **options: Any) -> tuple[list[An
         ("+15550100", {"type": "bigint"}, 15550100, {"/a": "+15550100"}),
         ("-07", {"type": "int"}, -7, {"/a": "-07"}),
         ("12E3", {"type": "int"}, 12000, {"/a": "12E3"}),
+        ("25.000", {"type": "bigint"}, 25, {"/a": "25.000"}),
+        ("-1.000", {"type": "decimal(9,0)"}, -1, {"/a": "-1.000"}),
+        ("25.00", {"type": "bigint"}, 25, {}),
+        ("25.000", {"type": "bigint", "decimal_mark": "."}, 25, {}),
+        ("25.000", {"type": "bigint", "decimal_mark": ","}, 25000, {}),
         ("12E3", {"type": "double"}, 12000, {}),
         ("0.10000000000000001", {"type": "double"}, 0.1, {}),
         ("9007199254740993", {"type": "double"}, 9007199254740992, {"/a": "9007199254740993"}),
@@ -66,6 +71,15 @@ def read(document: str, fields: dict[str, Any], **options: Any) -> tuple[list[An
 )
 def test_the_value_of_an_element(content: str, options: dict[str, str], value: Any, rescued: dict[str, str]) -> None:
     assert read(f"<a>{content}</a>", {"a": {"path": "/a", **options}}) == ([value], rescued)
+
+
+@pytest.mark.parametrize("day", ["2026-05-04", "20260504", "04.05.2026", "Mon, 04 May 2026", "4-May-26"])
+@pytest.mark.parametrize("time", ["", " 00:00", " 13"])
+def test_a_timestamp_is_rescued_if_its_text_has_no_time(day: str, time: str) -> None:
+    for zone in ("", "Z", "+02:00", "-02:00", " -0200", " GMT", "+02:00[Europe/Berlin]"):
+        text = day + time + zone
+        [value], rescued = read(f"<a>{text}</a>", {"a": {"path": "/a", "type": "timestamp", "time_zone": "UTC"}})
+        assert (value is not None, rescued) == (True, {} if time else {"/a": text}), text
 
 
 @pytest.mark.parametrize("language", ["xpath", "xpath3"])

@@ -1,7 +1,7 @@
 //! From text to the types of Spark's columns. A text that a type cannot hold is refused; exact types never round.
 
 use super::notation::{Notation, plain_number};
-use super::usual;
+use super::{spelling, usual};
 use sardonyx_document::timestamps::{MOMENTS, TimeError, Written, parse_written};
 use sardonyx_query::library::number::{parse_double, parse_float};
 use std::borrow::Cow;
@@ -93,14 +93,17 @@ impl Scalar {
     }
 
     /// Whether the value of a text that this type accepts may say something else than the text does: the plus sign of a
-    /// phone number is gone, a part number has become a power of ten, digits are cut, or a zone, day or time is assumed.
+    /// phone number is gone, a part number has become a power of ten, 25.000 has become 25, digits are cut, or a zone,
+    /// day or time is assumed.
     pub(super) fn changes_meaning(self, text: &str, notation: &Notation) -> bool {
         let is_code =
             || text.starts_with('+') || text.strip_prefix('-').is_some_and(|it| usual::has_leading_zero(it.as_bytes()));
+        let may_be_thousands = || notation.decimal_mark.is_none() && spelling::may_be_grouped(text);
         let decimals = || text.split_once('.').map_or("", |(_, decimals)| decimals);
         match self {
             Scalar::String | Scalar::Boolean => false,
             Scalar::Decimal(_, scale) if notation.is_version && decimals().len() != scale.into() => true,
+            Scalar::Integer(_) | Scalar::Decimal(_, 0) if may_be_thousands() => true,
             Scalar::Integer(_) | Scalar::Decimal(..) => is_code() || text.contains(['e', 'E']),
             Scalar::Float | Scalar::Double => {
                 let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
@@ -119,13 +122,13 @@ impl Scalar {
             return has_letter(&['d']) == Some(false);
         }
         let has_zone = || match (format, text.as_bytes()) {
-            (Some(format), _) => format.read(text).is_some_and(|written| written.zone.is_some()),
             // The usual zones need no second parse.
-            (_, [.., b'Z'] | [.., b'+' | b'-', _, _, b':', _, _] | [.., b' ', b'+' | b'-', _, _, _, _]) => true,
-            _ => parse_written(text).is_ok_and(|written| written.zone.is_some()),
+            (None, [.., b'Z'] | [.., b'+' | b'-', _, _, b':', _, _] | [.., b' ', b'+' | b'-', _, _, _, _]) => true,
+            _ => notation.written(text).is_some_and(|written| written.zone.is_some()),
         };
         let is_cut = |(_, end): (&str, &str)| end.bytes().take_while(u8::is_ascii_digit).skip(6).any(|it| it != b'0');
-        !has_letter(&['H', 'h']).unwrap_or(text.len() > "yyyy-MM-dd".len())
+        let has_time = || spells_time(text) || notation.written(text).is_some_and(|written| written.local % DAY != 0);
+        !has_letter(&['H', 'h']).unwrap_or_else(has_time)
             || (text.len() > "yyyyMMddHHmmss.SSSSSS".len() && text.rsplit_once('.').is_some_and(is_cut))
             || (self == Scalar::Timestamp && notation.time_zone.is_none() && !has_zone())
     }
@@ -212,6 +215,17 @@ impl Scalar {
     fn out_of_range(self) -> Reason {
         format!("is outside the range of {self}; use a wider type").into()
     }
+}
+
+/// Whether a text has a colon before its offset, or more digits than a date. An hour alone may have neither.
+fn spells_time(text: &str) -> bool {
+    if text.as_bytes().windows(4).any(|it| matches!(it, [b'T' | b' ', b'0'..=b'2', b'0'..=b'9', b':'])) {
+        return true; // the usual forms need no slower search
+    }
+    let digits = |part: &str| part.bytes().filter(u8::is_ascii_digit).count();
+    let local = text.split(['+', '\u{2212}', '(', '[']).next().unwrap_or(text);
+    let local = local.rsplit_once('-').filter(|(_, end)| digits(end) <= "HHmm".len()).map_or(local, |(start, _)| start);
+    local.contains(':') || digits(local) > "yyyyMMdd".len()
 }
 
 /// Whether some format may read a text. Counts of seconds or milliseconds since 1970 have none.

@@ -1,7 +1,7 @@
 //! How the documents write the texts, numbers and times of a field.
 
 use super::cast::Reason;
-use sardonyx_document::timestamps::DateFormat;
+use sardonyx_document::timestamps::{DateFormat, Written, parse_written};
 use std::sync::Arc;
 
 const SECOND: i64 = 1_000_000;
@@ -58,6 +58,11 @@ impl Notation {
     pub(super) fn is_usual(&self) -> bool {
         let is_plain = self.formats.is_empty() && self.decimal_mark.is_none() && !self.is_version && !self.is_tentative;
         is_plain && self.content.is_text() && self.content != Content::Xml
+    }
+
+    /// The local time and the zone of a text that a field of dates or times has accepted.
+    pub(super) fn written(&self, text: &str) -> Option<Written> {
+        self.formats.iter().find_map(|format| format.read(text)).or_else(|| parse_written(text).ok())
     }
 
     /// What of it applies to the numbers and times that XPath writes.

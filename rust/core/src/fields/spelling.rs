@@ -79,3 +79,8 @@ fn of_number(text: &[u8]) -> u8 {
         _ => POINT | AMOUNT,
     }
 }
+
+/// Whether the point of a number such as 20.000 may separate thousands.
+pub(super) fn may_be_grouped(text: &str) -> bool {
+    of_number(text.as_bytes()) == GROUPED
+}
