@@ -549,7 +549,7 @@ class FieldReader:
     ) -> FieldReader: ...
     @staticmethod
     def spellings(text: str) -> list[str]:
-        """Which of `comma`, `grouped`, `point`, `tenth`, `padded_tenth` and `amount` describe a stripped text."""
+        """Which of `offset`, `comma`, `grouped`, `point`, `tenth` and `padded_tenth` describe a stripped text."""
 
 @final
 class Entities:

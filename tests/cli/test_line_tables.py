@@ -199,8 +199,13 @@ def test_json_has_no_ancestors() -> None:
     ],
 )
 def test_a_drafted_type_changes_no_value(name: str, values: list[str], kind: str) -> None:
-    [spec] = draft(*(f"<r><{name}>{value}</{name}></r>" for value in values))["fields"].values()
+    warning = "dates without offsets as in 2026-05-05+02:00" if values[-1].endswith("+02:00") else ""
+    [spec] = draft(*(f"<r><{name}>{value}</{name}></r>" for value in values), warning=warning)["fields"].values()
     assert spec == (f"/r/{name}" if kind == "string" else {"path": f"/r/{name}", "type": kind})
+
+
+def test_a_draft_asks_whether_numbers_are_versions() -> None:
+    draft("<r><n>3.10</n></r>", "<r><n>3.9</n></r>", warning="'n' takes 3.9 and 3.10")
 
 
 def test_a_number_that_may_be_empty_gets_a_boolean_too() -> None:

@@ -18,6 +18,9 @@ from sardonyx.inputs.documents import FileReader
 
 pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
 
+VERSIONS = (
+    "'firmware' takes 3.9 and 3.10 for numbers (are they versions or codes? If they are measurements, nothing is lost)"
+)
 ROWS = "<row n='1'/>" * 30
 MANY_ROWS = ROWS * 4
 HEADERS = "<id>1</id><day>2</day><buyer>3</buyer><seller>4</seller>"
@@ -170,24 +173,32 @@ def test_versions_stay_apart(content: str, around: str) -> None:
 @pytest.mark.parametrize(
     ("name", "texts", "message"),
     [
-        ("firmware", ["3.9", "3.10"], "'firmware' takes 3.9 and 3.10 for numbers, not versions or codes"),
+        ("firmware", ["3.9", "3.10"], VERSIONS),
         ("price", ["2.1", "2.10"], None),
         ("firmware", ["2.1", "2.10", "2.1.1"], None),
-        ("at", ["2026-05-04T01:00:00+09:00"], "'at' has its times in UTC, without offsets such as +09:00"),
-        ("at", ["Mon, 04 May 2026 11:00:00 -0500"], "'at' has its times in UTC, without offsets such as -0500"),
+        (
+            "at",
+            ["2026-05-04T01:00:00+09:00"],
+            "'at' has its times in UTC, without offsets as in 2026-05-04T01:00:00+09:00",
+        ),
+        (
+            "at",
+            ["Mon, 04 May 2026 11:00:00 -0500"],
+            "'at' has its times in UTC, without offsets as in Mon, 04 May 2026 11:00:00 -0500",
+        ),
         ("at", ["2026-05-04T01:00:00+00:00", "2026-05-04T01:00:00Z"], None),
         ("at", ["2026-05-04 01:00:00"], None),
         (
             "firmware",
             ["3.11", "-3.8", "3.10", " 3.9"],
-            "'firmware' takes 3.9 and 3.10 for numbers, not versions or codes",
+            VERSIONS,
         ),
         (
             "at",
             ["2026-05-04T01:00:00Z", "2026-05-04T01:00:00-03:30"],
-            "'at' has its times in UTC, without offsets such as -03:30",
+            "'at' has its times in UTC, without offsets as in 2026-05-04T01:00:00-03:30",
         ),
-        ("on", ["2026-05-04", "2026-05-04+02:00"], "'on' has its dates without offsets such as +02:00"),
+        ("on", ["2026-05-04", "2026-05-04+02:00"], "'on' has its dates without offsets as in 2026-05-04+02:00"),
         ("on", ["2026-05-04", "2026-05-04Z", "2026-05-04-00:00"], None),
     ],
 )
@@ -207,7 +218,11 @@ def test_a_type_that_drops_a_spelling_is_named(name, texts, message, options, ca
     ("early", "late", "message"),
     [
         ("3.9", "3.10", "3.9 and 3.10"),
-        ("Mon, 04 May 2026 11:00:00 GMT", "Mon, 04 May 2026 11:00:00 EST", "offsets such as EST"),
+        (
+            "Mon, 04 May 2026 11:00:00 GMT",
+            "Mon, 04 May 2026 11:00:00 EST",
+            "offsets as in Mon, 04 May 2026 11:00:00 EST",
+        ),
         ("500", "20.000", "the point in 20.000"),
     ],
 )

@@ -11,6 +11,8 @@ from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, RECORD, read_all
 from sardonyx.cli.fields import NAMES
 from sardonyx.errors import SettingsError
+from sardonyx.fields.declarations import declared
+from sardonyx.fields.details import LostDetails
 from sardonyx.fields.drafts import SAMPLES, Columns, Draft, Naming, find_dump
 from sardonyx.fields.drafts.schemas import Schemas, is_schema
 from sardonyx.inputs.documents import FileReader
@@ -85,7 +87,9 @@ def draft_fields(
         outline = Schemas(schemas).outline(draft, reader.record, root) if schemas else draft.outline()
         columns = Columns(replace(outline, record=reader.record), naming)
         click.echo(columns.yaml(with_record=record is None).encode(), nl=False)
-        for note in (*outline.notes, *columns.advice()):
+        details = LostDetails(declared(columns.specs()))
+        details.merge(columns.spellings())
+        for note in (*outline.notes, *details.new_messages(), *columns.advice()):
             common.warn(note)
         if has_more:
             known = common.counted(draft.documents + len(letters), "document")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
@@ -15,16 +14,20 @@ __all__ = ["DETAIL", "LostDetails"]
 DETAIL = "detail\0"
 """The start of a detail's key in the metadata of the core's table of errors."""
 _logger = logging.getLogger("sardonyx")
-_NAMED_CASES = 3
-_MOST_DETAILS = 100_000
-_AS_STRING = "to keep the spelling, make such a field a string in the saved draft, or add a string with the same path"
-_AS_FIELD = "if that has a meaning, add a field for it, or read the element with the type xml"
-_OMISSIONS = {
-    "blank": "a blank attribute such as {} looks like a missing one",
-    "nil": "a nil element such as <{}> is null, like a missing one",
-    "null": "a JSON null such as that of {!r} looks like a missing key",
-    "instruction": "processing instructions such as <?{}?> are left out",
+_NAMED_CASES = 10
+_MOST_OMISSIONS = 100_000
+"""Further orders, blanks and nils are not kept. The core reports more than these before it stops."""
+_OVERFLOW = "", "overflow"
+_MESSAGES = {
+    "spelling": "{}; to keep the spelling, make such a field a string in a saved draft, or add a string for its path",
+    "order": "no column shows the varying order in {}; if it has a meaning, add an array of the children (*)",
+    "blank": "a blank attribute looks like a missing one at {}; to tell them apart, read it with a string field",
+    "nil": "no column shows that an element is nil at {}; if that has a meaning, read its attribute xsi:nil",
+    "null": "a JSON null looks like a missing key at {}; to tell them apart, read the object with the type xml",
+    "instruction": "processing instructions are left out: {}; to keep them, read their element with the type xml",
+    "overflow": "the input has over {} different orders, blanks and nils, and further ones get no warning",
 }
+"""The warning for each kind of loss, with a place for its cases."""
 
 
 class LostDetails:
@@ -33,9 +36,9 @@ class LostDetails:
     def __init__(self, columns: Sequence[Field]) -> None:
         self._columns = columns
         self.examples: dict[tuple[str, str], str] = {}
-        """The first example for each field and name of a detail."""
+        """The first example for each field and spelling. An omission has its path in its name, and no example."""
         self._judged_details = 0
-        self._logged: set[str] = set()
+        self._reported: set[tuple[str, str]] = set()
 
     @property
     def topic(self) -> str:
@@ -45,61 +48,62 @@ class LostDetails:
     def add(self, key: str) -> None:
         """Note a detail by its key."""
         field, name, example = key.removeprefix(DETAIL).rsplit("\0", 2)
-        if example or len(self.examples) < _MOST_DETAILS:  # only the pairs of siblings, without examples, can be many
-            self.examples.setdefault((field, name), example)
+        self.merge({(field, name): example})
 
-    def merge(self, other: LostDetails) -> None:
-        """Add the details of another task. Losses that it has logged are not logged again."""
-        self.examples = other.examples | self.examples
-        self._logged |= other._logged
+    def merge(self, examples: Mapping[tuple[str, str], str]) -> None:
+        """Add the `examples` of another task or of a sample."""
+        for detail, example in list(examples.items()):
+            has_room = example or detail in self.examples or len(self.examples) < _MOST_OMISSIONS
+            self.examples.setdefault(detail if has_room else _OVERFLOW, example)
 
     def log(self) -> None:
-        """Log each loss that has not been logged yet."""
+        """Log the `new_messages`."""
+        for message in self.new_messages():
+            _logger.warning("%s", message)
+
+    def new_messages(self) -> Iterator[str]:
+        """One message for each kind of loss that has cases which no earlier call has reported."""
         if len(self.examples) == self._judged_details:
             return
         examples = self.examples.copy()
         self._judged_details = len(examples)
-        self._log(dict(_spellings(list(each_field(self._columns)), examples)), _AS_STRING)
-        self._log(
-            dict(_varying_orders(name for _, name in examples)), _AS_FIELD, "no column shows the varying order in "
-        )
-        for (_, name), example in sorted(examples.items()):
-            if name in _OMISSIONS:
-                self._log({name: _OMISSIONS[name].format(example)}, _AS_FIELD)
-
-    def _log(self, phrases: Mapping[str, str], remedy: str, start: str = "") -> None:
-        """Log the phrases with new topics in one line. Spark's driver drops the lines of tasks with equal topics."""
-        if topics := [topic for topic in phrases if topic not in self._logged]:
-            self._logged.update(topics)
-            named = start + ", ".join(phrases[topic] for topic in topics[:_NAMED_CASES])
-            more = f" and {len(topics) - _NAMED_CASES:,} more" if len(topics) > _NAMED_CASES else ""
-            _logger.warning("%s%s; %s", named, more, remedy, extra={"sardonyx_topic": " ".join(topics)})
+        cases: defaultdict[str, dict[str, str]] = defaultdict(dict)  # by kind: the phrase for each field or path
+        for _, name in sorted(examples):
+            kind, _, path = name.partition("\t")
+            cases[kind][path] = f"{_MOST_OMISSIONS:,}" if kind == "overflow" else path
+        cases["order"] = dict(_varying_orders(cases["order"]))
+        cases["spelling"] = dict(_spellings(list(each_field(self._columns)), examples))
+        for kind, message in _MESSAGES.items():
+            if phrases := [phrase for place, phrase in cases[kind].items() if (kind, place) not in self._reported]:
+                self._reported.update((kind, place) for place in cases[kind])
+                more = f" and {len(phrases) - _NAMED_CASES:,} more" if len(phrases) > _NAMED_CASES else ""
+                yield message.format(", ".join(phrases[:_NAMED_CASES]) + more)
 
 
 def _spellings(fields: Sequence[Field], examples: Mapping[tuple[str, str], str]) -> Iterator[tuple[str, str]]:
-    """A topic and a phrase for each field whose type drops something that its texts spell out."""
+    """The name and a phrase for each field whose type drops something that its texts spell out."""
     from sardonyx.fields.drafts.guessing import lost_spelling  # most programs start without drafts
 
     spellings: defaultdict[str, dict[str, str]] = defaultdict(dict)
     for (name, spelling), example in examples.items():
         spellings[name][spelling] = example
     has_comma = any("comma" in found for found in spellings.values())
+    has_comma |= any(field.options.get("decimal_mark") == "," for field in fields)
     kept_texts = {field.full_path for field in fields if field.item_type == "large_string"}
     for field in fields:
         if field.full_path not in kept_texts and (loss := lost_spelling(field, spellings[field.full_name], has_comma)):
-            yield f"spelling {field.full_name}", f"{field.full_name!r} {loss}"
+            yield field.full_name, f"{field.full_name!r} {loss}"
 
 
-def _varying_orders(details: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """A topic and a phrase for each element whose children follow no single order. A fixed order says nothing."""
+def _varying_orders(pairs: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """The path and a phrase for each element whose children follow no single order. A fixed order says nothing."""
     orders: defaultdict[str, TopologicalSorter[str]] = defaultdict(TopologicalSorter)
-    for detail in sorted(details):
-        # The versions of a namespace give equal steps.
-        if (pair := re.fullmatch("order\t(.*)\t(.*)\t(.*)", detail)) and pair[2] != pair[3]:
-            orders[pair[1]].add(pair[3], pair[2])
+    for pair in pairs:
+        parent, earlier, later = pair.rsplit("\t", 2)
+        if earlier != later:  # the versions of a namespace give equal steps
+            orders[parent].add(later, earlier)
     for parent, order in orders.items():
         try:
             order.prepare()
         except CycleError as cycle:
-            children = " and ".join(cycle.args[1][:2])
-            yield f"order {parent}", f"<{parent}> (around {children})"
+            yield parent, f"{parent} (around {' and '.join(sorted(cycle.args[1][:2]))})"

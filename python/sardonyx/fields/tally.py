@@ -27,6 +27,8 @@ _COUNTED_PATHS = 5000
 _PATH_CHARACTERS = 1000
 """A longer rescued path is counted by its start."""
 _SUMMARIZED_PATHS = 5
+_FOUND_NULL = "found_null:"
+"""The start of the key for a field whose path has found a nil or blank node, or one that was rescued."""
 DRAFT_AGAIN = "for columns, draft again from such documents with `sardonyx convert --save-fields`"
 _MISREADINGS = {
     "merged_group": "an element on the path repeats, so one row has values from several of them; read it with each",
@@ -52,7 +54,7 @@ class FieldTally:
         self._rescued = next((column.name for column in fields._columns if column.is_rescued), None)
         self._unrescued = list(_unrescued_paths(fields._columns)) if self._rescued else ["*"]
         self.unseen = list(each_field(self._columns))
-        """The fields and members that have had no value, no error and no warning so far."""
+        """The fields and members that have had no node, no error and no warning so far."""
         self._options, self._documents, self._has_values = options, 0, False
         self._blank = 0
         """Parsed documents without any value or error."""
@@ -76,9 +78,11 @@ class FieldTally:
             self._blank += _blank_documents(values, errors, field_errors)
         if self.unseen:
             seen = set(_with_values(self._columns, values.columns))
-            seen.update(_failed(self._columns, field_errors) if len(field_errors) else ())
+            failed = set(field_errors.column("field").unique().to_pylist()) if len(field_errors) else set()
+            nulls = {key.removeprefix(_FOUND_NULL) for key in self._misread if key.startswith(_FOUND_NULL)}
             self._documents += len(values) - errors.column("subscription_id").null_count
-            self._has_values |= bool(seen)
+            self._has_values |= bool(seen or failed)
+            seen.update(_with_members(self._columns, failed | (nulls - seen)))
             self.unseen = [field for field in self.unseen if field.full_name not in seen]
 
     def merge(self, other: FieldTally) -> None:
@@ -89,7 +93,7 @@ class FieldTally:
         self._has_values |= other._has_values
         self._blank += other._blank
         self._misread |= other._misread
-        self.details.examples = other.details.examples | self.details.examples
+        self.details.merge(other.details.examples)
         self._count_rescued(other.rescued_values, other._paths)
 
     def _count_rescued(self, values: int, paths: Mapping[str, int]) -> None:
@@ -121,9 +125,10 @@ class FieldTally:
         It also logs the lost details, which must not become Python warnings.
         """
         self.details.log()
-        return [*self.missing(is_complete=is_complete), *self._misreadings()]
+        return [*self.missing(is_complete=is_complete), *self.misreadings()]
 
-    def _misreadings(self) -> Iterator[str]:
+    def misreadings(self) -> Iterator[str]:
+        """The `warnings` about misread values, which later calls do not repeat."""
         new = [key.split(":", 1) for key in sorted(self._misread - self._reported)]
         self._reported |= self._misread
         for kind, reason in _MISREADINGS.items():
@@ -134,16 +139,17 @@ class FieldTally:
 
     def missing(self, *, is_complete: bool = False) -> list[str]:
         """The `warnings` about unseen fields, which later calls do not repeat."""
-        least = 1 if is_complete or not self._has_values else _TELLING_DOCUMENTS
+        paths = {each.names: each.path for each in each_field(self._columns)}
+        has_nodes = len(self.unseen) < len(paths)
+        least = 1 if is_complete or not has_nodes else _TELLING_DOCUMENTS
         if self._documents < least:
             return []
         unseen, self.unseen = {each.names: each for each in self.unseen}, []
         where = "no document" if is_complete else "no document of a batch"
-        paths = {each.names: each.path for each in each_field(self._columns)}
         messages = []
         for names, each in unseen.items():
             # A wrong path usually leaves its values to the rescued column, which has a warning of its own.
-            is_optional = self._has_values and not any(fnmatchcase(each.full_path, path) for path in self._unrescued)
+            is_optional = has_nodes and not any(fnmatchcase(each.full_path, path) for path in self._unrescued)
             if not is_optional and names[:-1] not in unseen:  # that a struct is missing explains its members
                 start = f"which starts from {paths[names[:-1]]}, " if len(names) > 1 else ""
                 messages.append(f"field {each.full_name!r} is in {where}; check its path, {start}and {self._options}")
@@ -182,11 +188,10 @@ def _path_counts(rescued: Any) -> Counter[str]:
     return counts
 
 
-def _failed(columns: Sequence[Field], field_errors: Any) -> Iterator[str]:
-    """The full names of the fields that have an error, and of their members, which that error explains."""
-    names = set(field_errors.column("field").unique().to_pylist())
-    failed = [field for field in each_field(columns) if field.full_name in names]
-    return (field.full_name for field in each_field(failed))
+def _with_members(columns: Sequence[Field], names: set[str]) -> Iterator[str]:
+    """The full names of these fields, and of their members, whose nulls an error or a nil struct explains."""
+    named = [field for field in each_field(columns) if field.full_name in names] if names else []
+    return (field.full_name for field in each_field(named))
 
 
 def _blank_documents(values: Any, errors: Any, field_errors: Any) -> int:

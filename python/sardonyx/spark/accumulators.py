@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from sardonyx.fields.details import LostDetails
 
-__all__ = ["collector", "logging_on_driver", "relay_details", "relaying", "task_log", "warnings_of"]
+__all__ = ["collector", "logging_on_driver", "relaying", "report_details", "task_log", "warnings_of"]
 
 TASK_WARNINGS = 20
 """How many warnings of one task the driver repeats; the others are counted."""
@@ -68,7 +68,7 @@ class _DriverLog:
     """Logs each warning once, although Spark may evaluate a DataFrame several times.
 
     Warnings with the same attribute `sardonyx_topic` count as equal. The `LostDetails` of a scope's tasks are merged,
-    since a loss such as a varying order may show only across tasks.
+    and logged only here, since a loss such as a varying order may show only across tasks.
     """
 
     def __init__(self) -> None:
@@ -78,7 +78,8 @@ class _DriverLog:
         for scope, topic, content in warnings:
             if not isinstance(content, str):
                 details = self._recent.setdefault((scope, topic), content)
-                details.merge(content)
+                self._recent.move_to_end((scope, topic))
+                details.merge(content.examples)
                 details.log()
             elif (scope, topic) not in self._recent:
                 self._recent[scope, topic] = None
@@ -94,7 +95,8 @@ class _TaskLog(logging.Handler):
         self.topics: dict[str, str] = {}
         """The topic of each message."""
         self.omitted = 0
-        self.details: list[LostDetails] = []
+        self.details: list[LostDetails] | None = None
+        """The details for the driver; None unless the log belongs to `relaying`."""
 
     def emit(self, record: logging.LogRecord) -> None:
         if len(self.messages) < TASK_WARNINGS:
@@ -113,16 +115,19 @@ def _relayed(function: ArrowFunction, warnings: Accumulator[Any], scope: str, ba
 def relaying(warnings: Accumulator[Any], scope: str) -> Iterator[None]:
     """In a task: send the warnings of the block to the driver, which logs each once for a `scope`."""
     with task_log() as log:
+        log.details = []
         yield
     warnings.add([(scope, log.topics.get(message, message), message) for message in log.messages])
     warnings.add([(scope, details.topic, details) for details in log.details])
 
 
-def relay_details(details: LostDetails) -> None:
-    """Inside `relaying`: also send the details that a task's fields have lost."""
-    for handler in _LOG.handlers:
-        if isinstance(handler, _TaskLog):
+def report_details(details: LostDetails) -> None:
+    """In a task: leave the details that fields have lost to the driver. Outside `relaying`, log them."""
+    for handler in reversed(_LOG.handlers):
+        if isinstance(handler, _TaskLog) and handler.details is not None:
             handler.details.append(details)
+            return
+    details.log()
 
 
 @contextmanager

@@ -107,7 +107,7 @@ class Drafter:
         ):
             if kind == "detail":
                 if path in _DECIMAL_MARKS and (field, path) not in self._spellings:
-                    self._spellings.add((field, path))
+                    self._spellings[field, path] = fact
                     rows.add(row)
             elif (field, path) in self._facts or len(self._facts) < _MOST_PATHS:
                 facts = self._facts[field, path]

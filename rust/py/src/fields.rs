@@ -141,6 +141,7 @@ impl FieldReader {
                 Misreading::JoinedTexts => "joined_texts",
                 Misreading::LeadingZeros => "leading_zeros",
                 Misreading::Unread => "unread",
+                Misreading::FoundNull => "found_null",
             };
             (format!("{kind}:{}", self.fields.fields()[*field].name), String::new())
         });

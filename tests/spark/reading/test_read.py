@@ -75,7 +75,7 @@ def test_an_order_that_varies_only_between_tasks_is_logged_once(spark, tmp_path,
     with configured(spark, {"spark.sql.files.maxPartitionBytes": "1"}):
         rows = read(tmp_path, {"a": "/r/a", "b": "/r/b", "rest": {"type": "rescued"}})
     assert len(set(rows.selectExpr("spark_partition_id()").collect())) == 4
-    assert caplog.text.count("varying order in <r>") == 1
+    assert caplog.text.count("varying order in /r ") == 1
 
 
 def test_arguments_outrank_columns_and_faults_of_the_job_raise(spark, tmp_path, caplog):

@@ -113,9 +113,10 @@ class Columns:
         """The full names of the fields whose type might change after values that fit it."""
         return [name for name, each in _with_full_names(self._columns) if each.value.is_tentative]
 
-    def spellings(self) -> set[tuple[str, str]]:
-        """The full name of each field with each of its `ValueType.spellings`."""
-        return {(name, found) for name, each in _with_full_names(self._columns) for found in each.value.spellings}
+    def spellings(self) -> dict[tuple[str, str], str]:
+        """The example of each of the `ValueType.spellings`, by the full name of the field and the spelling."""
+        fields = _with_full_names(self._columns)
+        return {(name, found): text for name, each in fields for found, text in each.value.spellings.items()}
 
     @property
     def can_explode(self) -> bool:

@@ -175,7 +175,7 @@ class TypeGuess:
 
     def type(self) -> ValueType:
         """The type of a field for these values, with an example as its remark."""
-        guessed = replace(self._type(), spellings=frozenset(self._spellings))
+        guessed = replace(self._type(), spellings=dict(self._spellings))
         return replace(guessed, is_tentative=self._is_tentative(guessed.name), digits=self._written_digits)
 
     def _type(self) -> ValueType:
@@ -211,18 +211,17 @@ def lost_spelling(field: Field, spellings: Mapping[str, str], has_comma: bool) -
     """
     if "offset" in spellings:
         kept = "dates" if pa.types.is_date(field.item_type) else "times in UTC,"
-        return f"has its {kept} without offsets such as {re.split('(?=[+-])| ', spellings['offset'])[-1]}"
+        return f"has its {kept} without offsets as in {spellings['offset']}"
     if "decimal_mark" in field.options:  # the user has confirmed that these are numbers
         return ""
-    if has_comma and not pa.types.is_floating(field.item_type) and _may_be_grouped(spellings):
+    if has_comma and _may_be_grouped(spellings):
         return f"takes the point in {spellings['grouped']} for a decimal point, but other values have a decimal comma"
     name = snake_case(re.sub("(?i)/@?value$", "", field.full_path).rpartition("/")[2])
-    if "padded_tenth" not in spellings or any(names.search(name) for names in (_FRACTIONAL, _QUANTITY, _MONEY)):
+    is_amount = any(names.search(name) for names in (_FRACTIONAL, _QUANTITY, _MONEY))
+    if is_amount or not {"tenth", "padded_tenth"} <= spellings.keys():
         return ""
-    if "tenth" in spellings:
-        return f"takes {spellings['tenth']} and {spellings['padded_tenth']} for numbers, not versions or codes"
-    # The version 3.1 may have been in an earlier delivery.
-    return "" if "amount" in spellings else f"takes {spellings['padded_tenth']} for a number, not a version or code"
+    values = f"{spellings['tenth']} and {spellings['padded_tenth']}"
+    return f"takes {values} for numbers (are they versions or codes? If they are measurements, nothing is lost)"
 
 
 def _may_be_grouped(spellings: Mapping[str, str]) -> bool:

@@ -33,8 +33,8 @@ class ValueType:
     """Whether further values might lead to another type, even if they fit this type."""
     digits: tuple[int, int] | None = None
     """The most digits that the samples have before and after a decimal point."""
-    spellings: frozenset[str] = frozenset()
-    """The `_core.FieldReader.spellings` of the samples."""
+    spellings: dict[str, str] = field(default_factory=dict)
+    """The first sample with each of the `_core.FieldReader.spellings`."""
 
 
 @dataclass

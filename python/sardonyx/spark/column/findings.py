@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from sardonyx.fields import FieldTally
 from sardonyx.inputs.repair import RepairTally
-from sardonyx.spark.accumulators import relay_details
+from sardonyx.spark.accumulators import report_details
 
 __all__ = ["SUMMARY", "Findings"]
 
@@ -37,10 +37,10 @@ class Findings:
             _LOG.warning("%s", warning, extra={"sardonyx_topic": topic})
         for warning in self.fields.missing() if self.fields else ():
             _LOG.warning("%s", warning, extra=SUMMARY)
-        for warning in self.fields.warnings() if self.fields else ():
+        for warning in self.fields.misreadings() if self.fields else ():
             _LOG.warning("%s", warning)
         if self.fields and self.fields.details.examples:
-            relay_details(self.fields.details)
+            report_details(self.fields.details)
         if self.fields and (summary := self.fields.rescued_summary()):
             paths = sorted(path for path, _ in self.fields.rescued_paths(_TELLING_PATHS))
             _LOG.warning("%s (counted%s)", summary, scope, extra={"sardonyx_topic": " ".join(paths), **SUMMARY})

@@ -19,7 +19,7 @@ pub struct Table {
     pub rows: Column,
     /// Sorted by row and field.
     pub errors: Vec<FieldError>,
-    /// Each with the number of its field. With a rescued column, there is only [`Misreading::Unread`].
+    /// Each with the number of its field.
     pub misreadings: BTreeSet<(usize, Misreading)>,
     /// The features that the survey has reported, each with the number of its field.
     pub(super) features: HashSet<(usize, Feature)>,

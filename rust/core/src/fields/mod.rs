@@ -74,13 +74,14 @@ pub struct FieldError {
     pub value: Option<String>,
     /// `cast`, `cost_limit` or `dynamic_error`. A [`Survey`] adds entries of the kind `feature`, which are no errors:
     /// their message and value are the hashes of a path and of a fact about it. A rescued column adds entries of the
-    /// kind `detail`, with the name of one of the [`spellings`] or of an omission, and its first example.
+    /// kind `detail`, with the name and first example of one of the [`spellings`], or with an omission and its path.
     pub kind: &'static str,
     /// What is wrong, with the field's name and the value.
     pub message: String,
 }
 
-/// How a field has probably changed the meaning of a value, without an error. A rescued column prevents these.
+/// How a field has probably changed the meaning of a value, without an error. A rescued column prevents the
+/// first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Misreading {
     /// The row has values from several elements of a group.
@@ -92,6 +93,8 @@ pub enum Misreading {
     /// The rescued column has a value that no field has read, as opposed to an empty element, an order of siblings, or
     /// the original text of a value that is also in its column.
     Unread,
+    /// The path of a field has found a node, but the value is null, since the node is nil or blank, or does not fit.
+    FoundNull,
 }
 
 /// How the items of a field are found.

@@ -51,36 +51,37 @@ impl ReadNodes {
     /// alternate without all of these being in `placed`, the sorted nodes whose position a column shows.
     ///
     /// It also returns whether some node [is an unread blank](Self::is_unread_blank). The same pass finds the
-    /// `omissions`, and looks at the places of texts only if the content `may_be_mixed`.
+    /// `omissions` outside the sorted `ignored` nodes, and looks at the places of texts only if the content
+    /// `may_be_mixed`.
     pub(super) fn unread_values(
         &self,
         document: &Document,
         siblings: &mut Siblings,
-        placed: &[NodeId],
+        [placed, ignored]: [&[NodeId]; 2],
         omissions: &mut Omissions,
         names: &DocumentSymbols,
         may_be_mixed: bool,
     ) -> (Vec<NodeId>, bool) {
         let (mut unread, mut parents, mut has_blanks) = (Vec::new(), Vec::new(), false);
-        let has_order = !document.is_json();
+        let mut is_wanted = nodes::outside(document, ignored);
         for (id, (node, is_read)) in (0..).zip(document.nodes().iter().zip(&self.is_read)) {
             let is_unread = if node.kind == NodeKind::Element {
-                if has_order {
-                    omissions.add_child(names, placed, id, node);
+                if is_wanted(&id) {
+                    omissions.add_child(document, names, placed, id, node);
                 }
                 if siblings.may_return(document, id, node) {
                     parents.push(node.parent);
                 }
                 !self.is_read[node.last as usize] && nodes::is_empty(document, id) && !self.has_marks(document, id)
             } else if *is_read {
-                if may_be_mixed && has_order && node.kind == NodeKind::Text && nodes::is_value(document, id) {
-                    omissions.add_child(names, placed, id, node);
+                if may_be_mixed && node.kind == NodeKind::Text && nodes::is_value(document, id) && is_wanted(&id) {
+                    omissions.add_child(document, names, placed, id, node);
                 }
                 false
             } else {
                 has_blanks |= node.kind == NodeKind::Attribute && self.is_unread_blank(document, id);
                 let is_value = nodes::is_value(document, id);
-                if !is_value && id != 0 && node.kind != NodeKind::Text {
+                if !is_value && id != 0 && node.kind != NodeKind::Text && is_wanted(&id) {
                     omissions.add_unread(document, id);
                 }
                 is_value

@@ -24,11 +24,11 @@ pub enum Survey {
 /// The hash of a path, and that of a fact about it.
 pub(super) type Feature = (u64, u64);
 
-fn mix(hash: u64, word: u64) -> u64 {
+pub(super) fn mix(hash: u64, word: u64) -> u64 {
     (hash.rotate_left(23) ^ word).wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-fn mix_text(hash: u64, text: &str) -> u64 {
+pub(super) fn mix_text(hash: u64, text: &str) -> u64 {
     text.bytes().fold(hash, |hash, byte| mix(hash, byte.into()))
 }
 

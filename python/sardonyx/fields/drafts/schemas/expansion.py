@@ -171,7 +171,12 @@ def _value_type(declared: str | None, guessed: ValueType) -> ValueType:
         return guessed
     if narrow := _multipliable(declared, guessed):
         return narrow
-    return guessed if declared == guessed.name else ValueType(declared, remark=guessed.remark.partition("; ")[0])
+    return guessed if declared == guessed.name else _retyped(guessed, declared)
+
+
+def _retyped(guessed: ValueType, name: str, *, is_tentative: bool = False) -> ValueType:
+    """Another type for the same samples."""
+    return ValueType(name, (), guessed.remark.partition("; ")[0], is_tentative, spellings=guessed.spellings)
 
 
 def _multipliable(declared: str, guessed: ValueType) -> ValueType | None:
@@ -183,7 +188,7 @@ def _multipliable(declared: str, guessed: ValueType) -> ValueType | None:
     if is_open := scale > _MOST_DECLARED_SCALE:
         scale = min(scale, max(fraction, 2))
     precision = _MULTIPLIABLE_DIGITS if whole + scale <= _MULTIPLIABLE_DIGITS else int(wide[1])
-    return ValueType(f"decimal({precision},{scale})", remark=guessed.remark.partition("; ")[0], is_tentative=is_open)
+    return _retyped(guessed, f"decimal({precision},{scale})", is_tentative=is_open)
 
 
 def _prefixes(node: Node) -> Iterator[str]:

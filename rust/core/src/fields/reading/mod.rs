@@ -214,10 +214,14 @@ impl<'d> Reading<'d> {
         column: &mut Column,
     ) -> Result<(), Stop> {
         let document = self.document;
-        let Scratch { read, siblings, placed, omissions, .. } = self.scratch;
+        self.select(number, Context::ROOT, selections)?;
+        let Scratch { items, read, siblings, placed, omissions, .. } = self.scratch;
+        let mut ignored: Vec<_> = items.drain(..).filter_map(|item| item.node()).collect();
+        ignored.sort_unstable();
         placed.sort_unstable();
+        let (names, may_be_mixed) = (&self.names[0].1, self.has_unusual_content);
         let (mut values, has_unread_blanks) =
-            read.unread_values(document, siblings, placed, omissions, &self.names[0].1, self.has_unusual_content);
+            read.unread_values(document, siblings, [&placed[..], &ignored[..]], omissions, names, may_be_mixed);
         self.has_unusual_content |= has_unread_blanks;
         // The row itself shows an empty root element, if the path of some field begins with it.
         if let [root] = values[..]
@@ -228,20 +232,13 @@ impl<'d> Reading<'d> {
             values.clear();
         }
         self.survey(number, !values.is_empty());
-        if !(values.is_empty() && self.scratch.omissions.found.is_empty()) {
-            self.select(number, Context::ROOT, selections)?;
-            let mut ignored: Vec<_> = self.scratch.items.drain(..).filter_map(|item| item.node()).collect();
-            ignored.sort_unstable();
-            values.retain(nodes::outside(document, &ignored));
-            let mut is_wanted = nodes::outside(document, &ignored);
-            for found @ (omission, node, _) in std::mem::take(&mut self.scratch.omissions.found) {
-                let is_rescued =
-                    matches!(omission, Omission::Order(_)) && values.binary_search(&document.node(node).parent).is_ok();
-                if is_wanted(&node) && !is_rescued && self.scratch.omissions.reported.insert(omission) {
-                    let (message, example) = omissions::describe(document, prefixes, found);
-                    let value = Some(start_of(&example));
-                    self.errors.push(FieldError { row: self.row, field: number, value, kind: "detail", message });
-                }
+        values.retain(nodes::outside(document, &ignored));
+        for (hash, omission, node) in std::mem::take(&mut self.scratch.omissions.found) {
+            let is_rescued =
+                matches!(omission, Omission::Order(_)) && values.binary_search(&document.node(node).parent).is_ok();
+            if !is_rescued && self.scratch.omissions.report(hash) {
+                let message = omissions::describe(document, prefixes, omission, node);
+                self.errors.push(FieldError { row: self.row, field: number, value: None, kind: "detail", message });
             }
         }
         values.append(&mut self.scratch.misfits);
@@ -260,6 +257,7 @@ impl<'d> Reading<'d> {
             for (member, text) in elements.set_struct(row).iter_mut().zip(writer.entry(value)) {
                 self.take_bytes(VALUE_BYTES + text.len())?;
                 member.set_text(row, text.as_bytes());
+                self.check_spellings(number, text.as_bytes());
             }
         }
         Ok(())
@@ -499,6 +497,9 @@ impl<'d> Reading<'d> {
             }
             _ => refused("is a computed value, but the path of a struct must select nodes"),
         };
+        if outcome.is_err() && item.node().is_some() {
+            self.misreadings.insert((number, Misreading::FoundNull));
+        }
         match outcome {
             Ok(()) => Ok(()),
             Err(Unstored::Null) => {

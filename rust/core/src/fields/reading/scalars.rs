@@ -63,8 +63,8 @@ impl<'d> Reading<'d> {
 
     /// Reports a stored text if it is the first of its field with some spelling.
     #[inline(always)]
-    fn check_spellings(&mut self, field: usize, text: &[u8]) {
-        let found = spelling::find(self.scratch.wanted_spellings[field], text);
+    pub(super) fn check_spellings(&mut self, field: usize, text: &[u8]) {
+        let found = spelling::find(self.scratch.wanted_spellings[field], text, &self.fields.fields[field].kind);
         if found != 0 {
             self.report_spellings(field, found, text);
         }
