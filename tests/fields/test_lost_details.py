@@ -20,6 +20,8 @@ GROUPED = ["<n>20.000</n>", "<c>1,5</c>"]
 CASES = [
     (NUMBER, ["<n>3.9</n>", "<n>3.10</n>", "<n>3.11</n>"], "'n' takes 3.9 and 3.10 for numbers"),
     (NUMBER, ["<n>4.99</n>", "<n>3.10</n>", "<n>3.9</n>"], "(are they versions or codes? If they are measurements"),
+    ({"n": ("/r/n", "double")}, ["<n>3.11</n>", "<n>3.10</n>"], "'n' takes 3.10 for numbers"),
+    ({"n": ("/r/n", "decimal(18,1)")}, ["<n>3.10</n>"], "'n' takes 3.10 for numbers"),
     (NUMBER, ["<n>21.10</n>", "<n>21.15</n>", "<n>21.25</n>"], None),
     (NUMBER | {"c": "/r/c"}, GROUPED, "the point in 20.000"),
     (NUMBER, GROUPED, "the point in 20.000"),  # the comma is rescued

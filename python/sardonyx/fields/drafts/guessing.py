@@ -218,9 +218,10 @@ def lost_spelling(field: Field, spellings: Mapping[str, str], has_comma: bool) -
         return f"takes the point in {spellings['grouped']} for a decimal point, but other values have a decimal comma"
     name = snake_case(re.sub("(?i)/@?value$", "", field.full_path).rpartition("/")[2])
     is_amount = any(names.search(name) for names in (_FRACTIONAL, _QUANTITY, _MONEY))
-    if is_amount or not {"tenth", "padded_tenth"} <= spellings.keys():
+    shows_two_places = pa.types.is_decimal(field.item_type) and field.item_type.scale == len("10")
+    if is_amount or "padded_tenth" not in spellings or (shows_two_places and "tenth" not in spellings):
         return ""
-    values = f"{spellings['tenth']} and {spellings['padded_tenth']}"
+    values = " and ".join(filter(None, (spellings.get("tenth"), spellings["padded_tenth"])))
     return f"takes {values} for numbers (are they versions or codes? If they are measurements, nothing is lost)"
 
 
