@@ -1,4 +1,7 @@
-"""The inputs: corpora, and the queries of the YFilter suite, from the shared test data."""
+"""The third-party inputs: corpora, business rules, and the queries of the YFilter suite.
+
+They are read from the folder `shared` beside the checkout. Without it, `benchmarks.generated` supplies stand-ins.
+"""
 
 from __future__ import annotations
 
@@ -8,20 +11,27 @@ from pathlib import Path
 
 import pyarrow as pa
 
+from benchmarks import generated
+from benchmarks.schematron import Rules
 from sardonyx import Broker
 from sardonyx.workloads import QueryShape, load, queries
 
 __all__ = [
     "CORPORA",
+    "EN16931",
     "REAL_CORPORA",
     "alerts",
     "corpus",
     "distinct_paths",
+    "feed_files",
+    "invoices",
+    "is_generated",
     "nested_queries",
     "nitf_documents",
     "predicate_queries",
     "random_paths",
     "repeated",
+    "rules_of",
     "table",
     "two_predicate_queries",
 ]
@@ -30,6 +40,7 @@ TWO_PREDICATES = QueryShape(depth=1000, predicates=2, descendant=0.2, wildcard=0
 """Two equalities on the way to any element: about one query in a hundred matches a document."""
 
 SHARED = Path(__file__).resolve().parents[2] / "shared" / "data"
+EN16931 = SHARED / "modern-filters" / "en16931"
 
 CORPORA = {
     "NITF": "yfilter-1.0/docs-500",
@@ -45,8 +56,15 @@ REAL_CORPORA = {name: folder for name, folder in CORPORA.items() if name != "NIT
 _BATCH_BYTES = 2_000_000
 
 
+def is_generated() -> bool:
+    """Whether stand-ins replace the third-party inputs. They replace all or none, so that no run mixes the two."""
+    return not SHARED.is_dir()
+
+
 def corpus(name: str) -> list[bytes]:
     """The well-formed documents of one of `CORPORA` or `REAL_CORPORA`."""
+    if is_generated():
+        return generated.corpus(name)
     folder = SHARED / (CORPORA | REAL_CORPORA)[name]
     documents = [file.read_bytes() for file in sorted(folder.rglob("*.xml"))]
     if not documents:
@@ -70,19 +88,42 @@ def alerts() -> list[bytes]:
     return corpus("VOEvent")
 
 
-def _paths(name: str, count: int) -> list[str]:
+def feed_files() -> list[bytes]:
+    """The feeds of news sites and blogs, including those that are not well-formed."""
+    if is_generated():
+        return generated.corpus("news feeds")
+    return [file.read_bytes() for file in sorted((SHARED / "docs").glob("feeds-*/*"))]
+
+
+def invoices(syntax: str) -> list[bytes]:
+    """The example invoices of EN 16931 in the syntax `UBL` or `CII`."""
+    if is_generated():
+        return generated.invoices(syntax)
+    return [file.read_bytes() for file in sorted((EN16931 / "examples" / syntax.lower()).iterdir())]
+
+
+def rules_of(syntax: str) -> Rules:
+    """The business rules of EN 16931 for the syntax `UBL` or `CII`."""
+    if is_generated():
+        return generated.rules(invoices(syntax))
+    return Rules.read(EN16931 / "rules" / f"EN16931-{syntax}-validation-preprocessed.sch")
+
+
+def _paths(name: str, count: int, distinct: bool) -> list[str]:
+    if is_generated():
+        return generated.paths(count, distinct)
     with gzip.open(SHARED / "yfilter-1.0" / "benchmark_simple_paths" / name, "rt", encoding="utf-8") as lines:
         return [line.strip() for line, _ in zip(lines, range(count), strict=False)]
 
 
 def distinct_paths(count: int) -> list[str]:
     """The first `count` of the 153,928 distinct path queries."""
-    return _paths("queries-153928-d.txt.gz", count)
+    return _paths("queries-153928-d.txt.gz", count, distinct=True)
 
 
 def random_paths(count: int) -> list[str]:
     """The first `count` of the 500,000 random path queries, of which many are equal."""
-    return _paths("queries-500000.txt.gz", count)
+    return _paths("queries-500000.txt.gz", count, distinct=False)
 
 
 def two_predicate_queries(count: int, documents: list[bytes]) -> list[str]:

@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from lxml import etree
 
 from benchmarks.contenders import Local, Process, interleaved_us, sardonyx
-from benchmarks.data import SHARED
+from benchmarks.data import feed_files
 from benchmarks.measure import Figure
 from sardonyx import Broker
 
@@ -70,11 +70,11 @@ _AS_WHOLE_WORDS = {
 
 
 def items() -> list[bytes]:
-    """The RSS items with title, description and date in the shared feeds."""
+    """The RSS items with title, description and date in the feeds."""
     found = []
-    for file in sorted((SHARED / "docs").glob("feeds-*/*")):
+    for feed in feed_files():
         try:
-            root = etree.fromstring(file.read_bytes())
+            root = etree.fromstring(feed)
         except etree.XMLSyntaxError:
             continue
         found += [

@@ -11,25 +11,13 @@ from contextlib import ExitStack
 from lxml import etree
 
 from benchmarks.contenders import Local, Process, interleaved_us, require_same_answers, sardonyx
-from benchmarks.data import SHARED
+from benchmarks.data import EN16931, invoices, rules_of
 from benchmarks.measure import Figure
-from benchmarks.schematron import Rules
 
 __all__ = ["EN16931", "SYNTAXES", "invoices", "rules_of", "run", "with_lines"]
 
-EN16931 = SHARED / "modern-filters" / "en16931"
 SYNTAXES = ("UBL", "CII")
 _LINES = ("InvoiceLine", "IncludedSupplyChainTradeLineItem")
-
-
-def rules_of(syntax: str) -> Rules:
-    """The rules of one of `SYNTAXES`."""
-    return Rules.read(EN16931 / "rules" / f"EN16931-{syntax}-validation-preprocessed.sch")
-
-
-def invoices(syntax: str) -> list[bytes]:
-    """The published example invoices."""
-    return [file.read_bytes() for file in sorted((EN16931 / "examples" / syntax.lower()).iterdir())]
 
 
 def with_lines(invoice: bytes, count: int) -> bytes:

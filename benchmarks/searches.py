@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from lxml import etree
 
 from benchmarks.contenders import Local, Process, interleaved_us, sardonyx
-from benchmarks.data import SHARED
+from benchmarks.data import feed_files
 from benchmarks.measure import Figure
 from sardonyx import Broker
 
@@ -45,9 +45,8 @@ def _titles(feed: bytes) -> list[str]:
 
 
 def feeds() -> list[bytes]:
-    """The shared RSS feeds whose items have titles."""
-    every = (file.read_bytes() for file in sorted((SHARED / "docs").glob("feeds-*/*")))
-    return [feed for feed in every if any(_titles(feed))]
+    """The RSS feeds whose items have titles."""
+    return [feed for feed in feed_files() if any(_titles(feed))]
 
 
 def vocabulary(documents: Sequence[bytes]) -> list[str]:
