@@ -129,6 +129,16 @@ class Engine:
         assert not counted["errors"].num_rows, counted["errors"].to_pylist()[:3]
         return Counted(counted["pairs"], counted["notifications"], seconds)
 
+    def notify(self, document: bytes) -> tuple[list[int], float]:
+        """Join a document with those before, with a notification for each subscription; their numbers, and the time."""
+        number, self._heard = self._heard, self._heard + 1
+        columns = pa.array([document], pa.binary()), pa.array([str(number)]), pa.array([number * _SECOND_US])
+        began = time.process_time()
+        output = self.state.publish(self._index, *columns)
+        seconds = time.process_time() - began
+        assert not output["errors"].num_rows, output["errors"].to_pylist()[:3]
+        return list(map(int, output["notifications"]["subscription_id"].to_pylist())), seconds
+
     def hear(self, document: bytes) -> Heard:
         """Join a document with those before."""
         payloads, times = pa.array([document], pa.binary()), pa.array([self._heard * _SECOND_US], pa.int64())
@@ -172,6 +182,8 @@ class Peer:
         """An empty state."""
         self._witnesses = Witnesses(queries)
         self.peer = make(self._witnesses.described)
+        self.matches: list[Match] = []
+        """What the latest document has joined with."""
         self._heard = 0
 
     def hear(self, document: bytes) -> Heard:
@@ -181,7 +193,9 @@ class Peer:
         self._heard += 1
         began = time.process_time()
         found = self.peer.publish([at], bindings, values)
-        return Heard(len(found), time.process_time() - began)
+        seconds = time.process_time() - began
+        self.matches = found
+        return Heard(len(found), seconds)
 
     def hear_pairs(self, documents: Sequence[bytes]) -> Heard:
         """Join pairs; only the second ones of pairs are counted in."""

@@ -7,7 +7,9 @@ an engine for each query.
 
 from __future__ import annotations
 
+import random
 import re
+import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -24,11 +26,14 @@ from benchmarks.peers.join_loop import JoinLoop
 from sardonyx.relational.joins.reference import JoinReference
 from sardonyx.relational.joins.templates import JoinGraph, canonical, reduced
 
-__all__ = ["FULL", "REDUCED", "Sizes", "figures", "run"]
+__all__ = ["FULL", "REDUCED", "Sizes", "figures", "main_experiment", "run"]
 
 _NAME = "joins"
 _FLAT = "two levels, 6 leaves"
 _COMPLEX = "three levels, 16 leaves"
+_LEAVES, _SKEW = 6, 0.8
+"""The defaults of the paper's table 5."""
+_LATER = "Sardonyx, later pairs"
 _PIECE = 5_000
 """Items that are published at once."""
 _RATE_BAR, _GROWTH_BAR, _RATIO_BAR = 5_000.0, 1.5, 1_000.0
@@ -226,8 +231,8 @@ def _run_feeds(queries: list[str], items: list[bytes]) -> dict[str, float]:
 
 
 def _feeds(sizes: Sizes) -> Iterator[Figure]:
-    """Figure 14: items a second by number of queries, unlimited windows."""
-    title = f"{_NAME}, figure 14, {sizes.items:,} items of feeds"
+    """Figure 16: items a second by number of queries, unlimited windows."""
+    title = f"{_NAME}, figure 16, {sizes.items:,} items of feeds"
     about = (
         "items a second by number of queries with unlimited windows, on one thread, parsing included; results are "
         "counted by distinct query and pair, and no text is made"
@@ -263,9 +268,9 @@ def _feeds(sizes: Sizes) -> Iterator[Figure]:
 
 
 def _feeds_by_sql(sizes: Sizes) -> Iterator[Figure]:
-    """Figures 15 and 16: views or not, by number of queries and by the room of their cache, over a few items."""
+    """Figure 16 in SQL: views or not, by number of queries and by the room of their cache, over a few items."""
     drawn = draw("join-feeds", sizes.sql_feed_queries[-1], sizes.sql_items)
-    title = f"{_NAME}, figure 15, {sizes.sql_items:,} items of feeds"
+    title = f"{_NAME}, figure 16 in SQL, {sizes.sql_items:,} items of feeds"
     about = "items a second by number of queries, against SQL with and without materialised views"
 
     def rate(joining: Joining) -> tuple[float, int]:
@@ -294,9 +299,9 @@ def _feeds_by_sql(sizes: Sizes) -> Iterator[Figure]:
         views = peer.peer.views
         details = {"hits": views.hits, "misses": views.misses, "evictions": views.evictions}
         place: dict[str, Any] = {"at": kibibytes, "axis": "KiB of slices", "details": details}
-        yield Figure(f"{_NAME}, figure 16, view cache", "SQL, views", items, "items/s", about=about, **place)
+        yield Figure(f"{_NAME}, view cache", "SQL, views", items, "items/s", about=about, **place)
         share = views.hits / (views.hits + views.misses) * 100
-        name = f"{_NAME}, figure 16, hits of the view cache"
+        name = f"{_NAME}, hits of the view cache"
         yield Figure(name, "SQL, views", share, "% of values", about=about, **place)
 
 
@@ -315,6 +320,50 @@ def figures(sizes: Sizes) -> Iterator[Figure]:
     yield from _feeds_by_sql(sizes)
 
 
+def _query_as_in_paper(chance: random.Random) -> str:
+    """Figure 17: the number of equalities follows Zipf's law, and each block draws so many different leaves."""
+    leaves = range(1, _LEAVES + 1)
+    (count,) = chance.choices(leaves, [rank**-_SKEW for rank in leaves])
+    left, right = sorted(chance.sample(leaves, count)), chance.sample(leaves, count)
+    equalities = " AND ".join(f"a{one} = b{other}" for one, other in zip(left, right, strict=True))
+    first, second = ("".join(f"[l{n}->{name}{n}]" for n in sorted(used)) for name, used in (("a", left), ("b", right)))
+    return f"/r{first} FOLLOWED BY{{{equalities}, INF}} /r{second}"
+
+
+def _join_pair(engine: Engine, peers: dict[str, Peer], number: int) -> tuple[dict[str, float], int]:
+    """CPU milliseconds of each method for the second of two equal documents, and how many queries join the two."""
+    document = ("<r>" + "".join(f"<l{n}>{number}-{n}</l{n}>" for n in range(1, _LEAVES + 1)) + "</r>").encode()
+    engine.notify(document)
+    expected, seconds = engine.notify(document)
+    ms = {_LATER: seconds * 1000}
+    for name, peer in peers.items():
+        peer.hear(document)
+        ms[name] = peer.hear(document).seconds * 1000
+        if sorted(match.query for match in peer.matches) != sorted(expected):
+            raise AssertionError(f"{name} and Sardonyx find different queries")
+    return ms, len(expected)
+
+
+def main_experiment(counts: Sequence[int] = (10, 100, 1_000, 10_000, 100_000), pairs: int = 3) -> Iterator[Figure]:
+    """Figure 8: the time to join two documents of six leaves, by the number of queries.
+
+    Every method gets all queries, also the equal ones. Sardonyx remembers which queries a pair satisfies, so its first
+    pair has a curve of its own; the other curves are medians of the `pairs` after it.
+    """
+    chance = random.Random(8)
+    drawn = [_query_as_in_paper(chance) for _ in range(counts[-1])]
+    for count in counts:
+        queries = drawn[:count]
+        engine = Engine(register(queries))
+        peers = {"SQL, each query": Peer(queries, _sql("none")), "SQL, each template": Peer(queries, _sql("templates"))}
+        (first, found), *later = (_join_pair(engine, peers, number) for number in range(1 + pairs))
+        curves = {name: statistics.median(ms[name] for ms, _ in later) for name in (*peers, _LATER)}
+        curves["Sardonyx, first pair"] = first[_LATER]
+        details = {"distinct": len(set(queries)), "found": found}
+        for name, ms in curves.items():
+            yield Figure(f"{_NAME}, figure 8", name, ms, "ms/pair", details=details, at=count, axis="queries")
+
+
 def run(full: bool) -> Iterator[Figure]:
-    """Figures 8 to 16 and table 3."""
+    """Figures 8 to 13 and 16, the view cache, and table 3."""
     yield from figures(FULL if full else REDUCED)

@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import platform
 import statistics
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
+from itertools import cycle
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from sardonyx._core import BUILD
 
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure as Drawing
+
 __all__ = [
     "Figure",
+    "cpu_ms_in_turns",
     "in_turns_ms",
     "machine",
     "median_ms",
@@ -51,6 +57,11 @@ class Figure:
     """What it shows, in words for the page."""
 
     @property
+    def label(self) -> str:
+        """The name, with the place on the horizontal axis if there is one."""
+        return self.name if self.at is None else f"{self.name}, {self.at:,.10g} {self.axis}"
+
+    @property
     def reached(self) -> bool | None:
         """Whether the bar is reached; None without one."""
         if self.bar is None:
@@ -78,6 +89,17 @@ def in_turns_ms(works: Sequence[Callable[[], object]], rounds: int, per: int = 1
         for work, own in zip(works, times, strict=True):
             own.append(median_ms(work, 1, per))
     return times
+
+
+def cpu_ms_in_turns(works: Mapping[str, Callable[[], object]], rounds: int, per: int = 1) -> dict[str, float]:
+    """The median CPU time of each work, in milliseconds per item. In each round, every work runs once."""
+    times: dict[str, list[float]] = {name: [] for name in works}
+    for _ in range(rounds):
+        for name, work in works.items():
+            began = time.process_time()
+            work()
+            times[name].append((time.process_time() - began) * 1000 / per)
+    return {name: statistics.median(own) for name, own in times.items()}
 
 
 def median_ratio(times: Sequence[float], others: Sequence[float]) -> float:
@@ -163,18 +185,24 @@ def machine() -> dict[str, Any]:
     }
 
 
-def _label(figure: Figure) -> str:
-    return figure.name if figure.at is None else f"{figure.name}, {figure.at:,g} {figure.axis}"
-
-
 def _row(figure: Figure) -> str:
     bar = "" if figure.bar is None else f"{'≥' if figure.at_least else '≤'} {figure.bar:g}"
     verdict = {None: "", True: "reached", False: "**missed**"}[figure.reached]
-    return f"| {figure.benchmark} | {_label(figure)} | {figure.value:,.3f} {figure.unit} | {bar} | {verdict} |"
+    return f"| {figure.benchmark} | {figure.label} | {figure.value:,.3f} {figure.unit} | {bar} | {verdict} |"
 
 
-def write(figures: list[Figure], failures: dict[str, str], folder: Path, about: dict[str, Any]) -> Path:
-    """Write `results.json`, `results.md` and a plot per benchmark; returns the page. `failures`: why what broke off."""
+def write(
+    figures: list[Figure],
+    failures: dict[str, str],
+    folder: Path,
+    about: dict[str, Any],
+    redraw: Iterable[Figure] | None = None,
+) -> Path:
+    """Write `results.json`, `results.md` and a chart for each benchmark, and return the page.
+
+    `failures` has the reason for each benchmark that broke off. With `redraw`, only the charts of these figures are
+    drawn, since a chart takes far longer than the two files.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     entries = [{**asdict(figure), "reached": figure.reached} for figure in figures]
     content = {"machine": about, "figures": entries, "failures": failures}
@@ -190,53 +218,79 @@ def write(figures: list[Figure], failures: dict[str, str], folder: Path, about: 
     said = dict.fromkeys((figure.benchmark, figure.about) for figure in figures if figure.about)
     if said:
         lines += ["## In words", "", *(f"- {benchmark}: {about}." for benchmark, about in said), ""]
+    for benchmark in dict.fromkeys(figure.benchmark for figure in (figures if redraw is None else redraw)):
+        _draw([figure for figure in figures if figure.benchmark == benchmark], folder / _chart_name(benchmark))
     for benchmark in dict.fromkeys(figure.benchmark for figure in figures):
-        lines.append(f"![{benchmark}]({_plot(benchmark, figures, folder)})")
+        lines.append(f"![{benchmark}]({_chart_name(benchmark)})")
     page = folder / "results.md"
     page.write_text("\n".join(lines) + "\n", encoding="utf-8")
     return page
 
 
-def _plot(benchmark: str, figures: list[Figure], folder: Path) -> str:
-    import matplotlib as mpl
+def _chart_name(benchmark: str) -> str:
+    return f"{benchmark.replace(' ', '-').replace(',', '').replace('/', '-')}.png"
 
-    mpl.use("Agg")
-    from matplotlib import pyplot
 
-    own = [figure for figure in figures if figure.benchmark == benchmark]
-    curves = [figure for figure in own if figure.at is not None]
-    name = f"{benchmark.replace(' ', '-').replace(',', '').replace('/', '-')}.png"
-    if curves:
-        drawing, axes = pyplot.subplots(figsize=(7, 3.6), dpi=160)
-        for curve in dict.fromkeys(figure.name for figure in curves):
-            points = sorted((figure.at or 0, figure.value) for figure in curves if figure.name == curve)
-            axes.plot([at for at, _ in points], [value for _, value in points], marker="o", label=curve)
-        for figure in own:
-            if figure.at is None and figure.unit == curves[0].unit:
-                axes.axhline(figure.value, linestyle="--", linewidth=0.8, label=figure.name)
+def _draw(figures: list[Figure], path: Path) -> None:
+    """Draw the figures of one benchmark, as curves if any has a place on an axis, and otherwise as bars."""
+    from matplotlib.backends.backend_agg import FigureCanvasAgg
+    from matplotlib.figure import Figure as Drawing
+    from PIL import Image
+
+    drawing = Drawing()
+    (_draw_curves if any(figure.at is not None for figure in figures) else _draw_bars)(figures, drawing)
+    pixels, size = FigureCanvasAgg(drawing).print_to_buffer()
+    # A palette makes the file about a third as large.
+    Image.frombytes("RGBA", size, pixels).convert("RGB").quantize(128, Image.Quantize.MAXCOVERAGE).save(path)
+
+
+def _draw_curves(figures: list[Figure], drawing: Drawing) -> None:
+    from matplotlib.ticker import LogLocator
+
+    axes = drawing.subplots()
+    curves = [figure for figure in figures if figure.at is not None]
+    for name, marker in zip(dict.fromkeys(figure.name for figure in curves), cycle("os^Dv<>")):
+        points = sorted((figure.at or 0, figure.value) for figure in curves if figure.name == name)
+        axes.plot([at for at, _ in points], [value for _, value in points], marker=marker, label=name)
+    for figure in figures:
+        if figure.at is None and figure.unit == curves[0].unit:
+            axes.axhline(figure.value, linestyle="--", linewidth=0.8, label=figure.name)
+    places = sorted({figure.at or 0 for figure in curves})
+    if 0 < 10 * places[0] < places[-1]:
         axes.set_xscale("log")
+    else:
+        axes.set_xticks(places)
+    if curves[0].unit.startswith("%"):
+        axes.set_ylim(bottom=0)
+    else:
         axes.set_yscale("log")
-        for axis in (axes.xaxis, axes.yaxis):
-            axis.set_major_formatter("{x:,.10g}")
-        axes.grid(color="0.92")
-        axes.spines[["top", "right"]].set_visible(False)
-        axes.set_xlabel(curves[0].axis)
-        axes.set_ylabel(curves[0].unit)
-        axes.legend(fontsize="small")
-        axes.set_title(benchmark)
-        drawing.tight_layout()
-        drawing.savefig(folder / name)
-        pyplot.close(drawing)
-        return name
-    drawing, axes = pyplot.subplots(figsize=(9, 0.6 * len(own) + 1.2))
-    axes.barh([f"{figure.name} ({figure.unit})" for figure in own], [figure.value for figure in own], color="#345d7e")
-    for place, figure in enumerate(own):
+        low, high = axes.get_ylim()
+        axes.set_ylim(low / 1.5, high * 1.5)
+        axes.yaxis.set_major_locator(LogLocator(subs=(1, 2, 5) if high < 300 * low else (1,), numticks=12))
+    axes.minorticks_off()
+    for axis in (axes.xaxis, axes.yaxis):
+        axis.set_major_formatter("{x:,.10g}")
+    axes.grid(color="0.92")
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.set(xlabel=curves[0].axis, ylabel=curves[0].unit, title=curves[0].benchmark)
+    # Fixed margins, in inches, take a third of the time of an automatic layout.
+    _, names = axes.get_legend_handles_labels()
+    columns = max(1, min(4, 95 // (max(map(len, names)) + 8)))
+    below = 0.6 + 0.2 * math.ceil(len(names) / columns)
+    height = 3 + below
+    drawing.set(size_inches=(7, height), dpi=160)
+    drawing.subplots_adjust(left=0.14, right=0.96, bottom=below / height, top=1 - 0.35 / height)
+    drawing.legend(loc="lower center", ncols=columns, fontsize="small", frameon=False)
+
+
+def _draw_bars(figures: list[Figure], drawing: Drawing) -> None:
+    drawing.set(size_inches=(9, 0.6 * len(figures) + 1.2), layout_engine="tight")
+    axes = drawing.subplots()
+    labels = [f"{figure.name} ({figure.unit})" for figure in figures]
+    axes.barh(labels, [figure.value for figure in figures], color="#345d7e")
+    for place, figure in enumerate(figures):
         if figure.bar is not None:
             axes.plot([figure.bar, figure.bar], [place - 0.4, place + 0.4], color="#b3402a")
     axes.set_xscale("log")
     axes.invert_yaxis()
-    axes.set_title(f"{benchmark} (line: the bar to reach)")
-    drawing.tight_layout()
-    drawing.savefig(folder / name)
-    pyplot.close(drawing)
-    return name
+    axes.set_title(f"{figures[0].benchmark} (line: the bar to reach)")

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 import statistics
-from dataclasses import dataclass, field
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 from typing import Any, Literal
@@ -16,7 +18,16 @@ from sardonyx.inputs.element_graph import read_schema
 from sardonyx.settings import StrategyName
 from sardonyx.workloads import Workload, load
 
-__all__ = ["Measured", "Transformations", "build", "draw", "draw_as_in_paper", "measure", "transformation_table"]
+__all__ = [
+    "Measured",
+    "Transformations",
+    "build",
+    "draw",
+    "draw_as_in_paper",
+    "measure",
+    "measure_in_turns",
+    "transformation_table",
+]
 
 _SAMPLES = 200
 """The first documents of a workload, which its queries are drawn from; what is measured are documents after them."""
@@ -48,7 +59,7 @@ class Transformations:
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """Means per document, one thread, parsing left out."""
+    """Means per document, in CPU time of one thread, parsing left out."""
 
     ms: float
     path_ms: float
@@ -118,12 +129,30 @@ def measure(
     index: _core.Index, documents: list[_core.Document], form: Literal["groups", "text"] = "groups", rounds: int = 3
 ) -> Measured:
     """Transform the documents again and again after a first time that fills the caches; the median counts."""
-    index.profile_transformations(documents, form, 1)  # type: ignore[attr-defined]
-    passes = [index.profile_transformations(documents, form, 1) for _ in range(rounds)]  # type: ignore[attr-defined]
-    assert not passes[0]["failures"], "transformations failed"
-    count = len(documents)
-    return Measured(
-        statistics.median(each["seconds"] for each in passes) * 1000 / count,
-        statistics.median(each["path_seconds"] for each in passes) * 1000 / count,
-        *(passes[0][name] / count for name in ("candidates", "results", "groups", "text_bytes")),
-    )
+    return measure_in_turns([index], documents, form, rounds)[0]
+
+
+def measure_in_turns(
+    indexes: Sequence[_core.Index], documents: list[_core.Document], form: Literal["groups", "text"], rounds: int
+) -> list[Measured]:
+    """As `measure`, for several indexes that take turns in each round."""
+    _, *passes = ([_one_pass(index, documents, form) for index in indexes] for _ in range(1 + rounds))
+    return [
+        replace(
+            own[0],
+            ms=statistics.median(each.ms for each in own),
+            path_ms=statistics.median(each.path_ms for each in own),
+        )
+        for own in zip(*passes, strict=True)
+    ]
+
+
+def _one_pass(index: _core.Index, documents: list[_core.Document], form: Literal["groups", "text"]) -> Measured:
+    began = time.process_time()
+    profile = index.profile_transformations(documents, form, 1)  # type: ignore[attr-defined]
+    ms = (time.process_time() - began) * 1000 / len(documents)
+    assert not profile["failures"], "transformations failed"
+    # The core reports wall times, which give only the share of the paths.
+    path_ms = ms * profile["path_seconds"] / profile["seconds"]
+    counts = (profile[name] / len(documents) for name in ("candidates", "results", "groups", "text_bytes"))
+    return Measured(ms, path_ms, *counts)

@@ -26,7 +26,7 @@ from sardonyx.relational.tables import TABLES
 from sardonyx.store import Store
 from sardonyx.workloads import load
 
-__all__ = ["processor_seconds", "run"]
+__all__ = ["run"]
 
 _ROUNDS = 3
 # Processor time of each database against that of the index in memory, by workload.

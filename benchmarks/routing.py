@@ -22,7 +22,7 @@ from sardonyx.kafka.records import Received, Record
 from sardonyx.routing import Interests, Partitions, Router, Sites
 from sardonyx.routing.records import Arrival, arrivals
 
-__all__ = ["run"]
+__all__ = ["main_experiment", "run"]
 
 _LINKS = 8
 
@@ -56,6 +56,8 @@ def _links(full: bool) -> Iterator[Figure]:
 
 
 _FIELDS, _VALUES, _PARTITIONS = 10, 100, 200
+_SAMPLE = 100_000
+"""The subscriptions from which the partitions are planned."""
 
 
 def _message(draw: random.Random, repeated: int) -> str:
@@ -63,29 +65,45 @@ def _message(draw: random.Random, repeated: int) -> str:
     return f"<m>{''.join(fields)}</m>"
 
 
-def _partitions(full: bool) -> Iterator[Figure]:
-    """Figure 9 of the paper: which part of the partitions a document visits, by the number of patterns."""
-    draw, count = random.Random(9), 1_000_000 if full else 100_000
+def main_experiment(
+    count: int = 1_000_000, repetitions: Sequence[int] = (1, 2, 3, 4, 5), messages: int = 200
+) -> Iterator[Figure]:
+    """Figure 9: the share of the partitions that a message needs, by how often its element names repeat.
+
+    Random partitions get the benefit of perfect routing: only those with a matching query count.
+    """
+    draw = random.Random(9)
     pairs = (draw.sample(range(_FIELDS), 2) for _ in range(count))
     queries = [f"/m[f{a}/@v = '{draw.randrange(_VALUES)}'][f{b}/@v = '{draw.randrange(_VALUES)}']" for a, b in pairs]
     subscriptions = pa.table({"subscription_id": list(map(str, range(count))), "query": queries})
     broker = Broker()
     broker.register_many(subscriptions)
-    name = f"partitions visited, {count:,} queries in {_PARTITIONS} partitions"
-    kinds = {"no name repeated": 1, "each name three times": 3}
-    documents = {kind: [_message(draw, repeated) for _ in range(200)] for kind, repeated in kinds.items()}
-    for kind, some in documents.items():
-        # In how many partitions somebody wants a document, where subscriptions are anywhere.
-        told = broker.match_batch(some).ids()
-        at_random = statistics.mean(len({int(one) % _PARTITIONS for one in ids}) for ids in told) / _PARTITIONS
-        yield Figure(name, f"at random, {kind}", 100 * at_random, "%")
-    for patterns in (4, 7, 10):
-        # The rest, which every document visits, is one of the patterns.
-        partitions = Partitions.of(subscriptions, _PARTITIONS, patterns - 1)
-        for kind, some in documents.items():
-            share = statistics.mean(map(len, partitions.visited(some))) / _PARTITIONS
-            bar = 5.0 if kinds[kind] == 1 and patterns == 10 else None
-            yield Figure(name, kind, 100 * share, "%", bar, at=patterns, axis="patterns")
+    partitions = Partitions.balanced(subscriptions.slice(0, _SAMPLE), _PARTITIONS)
+    by_values, at_random = partitions.place(subscriptions).to_pylist(), draw.choices(range(_PARTITIONS), k=count)
+    title = "routing, figure 9"
+    for repeated in repetitions:
+        documents = [_message(draw, repeated) for _ in range(messages)]
+        matches = [list(map(int, ids)) for ids in broker.match_batch(documents).ids()]
+        visited = partitions.visited(documents)
+        needed = [{by_values[query] for query in found} for found in matches]
+        if not all(map(set.issubset, needed, visited)):
+            raise AssertionError("a message does not visit the partition of a query that it matches")
+        curves = {
+            "random, with a match": [{at_random[query] for query in found} for found in matches],
+            "by values, visited": visited,
+            "by values, with a match": needed,
+        }
+        details = {"queries": count, "matches_per_message": statistics.mean(map(len, matches))}
+        for name, each in curves.items():
+            share = 100 * statistics.mean(map(len, each)) / _PARTITIONS
+            # Without repetition, the paper promises at most one partition for each pattern.
+            bar = 100 * _FIELDS / _PARTITIONS if repeated == 1 and each is visited else None
+            axis = "occurrences of each element name"
+            yield Figure(
+                title, name, share, f"% of {_PARTITIONS} partitions", bar, details=details, at=repeated, axis=axis
+            )
+    largest = max(Counter(by_values).values()) * _PARTITIONS / count
+    yield Figure(title, "by values, largest partition against the mean", largest, "times")
 
 
 def _numbered(documents: Sequence[bytes]) -> list[bytes]:
@@ -209,6 +227,6 @@ def _early_transformation(_full: bool) -> Iterator[Figure]:
 def run(full: bool) -> Iterator[Figure]:
     """Links, partitions, early transformation and formats."""
     yield from _links(full)
-    yield from _partitions(full)
+    yield from main_experiment(1_000_000 if full else 100_000)
     yield from _early_transformation(full)
     yield from _formats(full)

@@ -1,7 +1,7 @@
 """Transformations: the experiments of Diao and Franklin, VLDB 2003, section 6, under the numbers of its figures.
 
-All times leave parsing out and are those of one thread. Unless text is named they end with groups: which bindings count
-and which nodes belong to them, before the message factory writes XML.
+All times leave parsing out and are CPU times of one thread. Unless text is named they end with groups: which
+bindings count and which nodes belong to them, before the message factory writes XML.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from itertools import chain
 from multiprocessing import get_context
 from typing import Any, Literal, NamedTuple
 
@@ -16,17 +17,28 @@ from lxml import etree
 
 from benchmarks.measure import Figure, median_ms, resident_bytes
 from benchmarks.peers.saxon_transformations import SaxonTransformations
-from benchmarks.plans import Measured, Transformations, build, draw, draw_as_in_paper, measure, transformation_table
+from benchmarks.plans import (
+    Measured,
+    Transformations,
+    build,
+    draw,
+    draw_as_in_paper,
+    measure,
+    measure_in_turns,
+    transformation_table,
+)
 from sardonyx import _core
 from sardonyx.settings import StrategyName
 
-__all__ = ["FULL", "REDUCED", "Sizes", "figures", "run"]
+__all__ = ["FULL", "REDUCED", "Sizes", "figures", "main_experiment", "run"]
 
 _PATHS: tuple[StrategyName, ...] = ("F", "FW", "FWR")
 _AXIS = "queries"
 _NAME = "transformations"
 _MANY_VALUES = 100
 """MaxValue where the number of queries varies: the paper says so for Bib, and names none for Book."""
+_COMPARED = 3
+"""The documents whose results are compared as text. For the others, the numbers of results and groups are compared."""
 _BOOK_BARS = {50_000: 3.0}
 _BIB_BARS = {40_000: 3.0}
 _PLAN_BARS = {120_000: 6.0}
@@ -54,6 +66,7 @@ class Sizes:
 
 FULL = Sizes()
 REDUCED = Sizes(20, 2_000, (1_000, 3_000, 10_000), (3_000, 10_000), (5_000, 10_000, 20_000), registered=20_000)
+_MAIN = Sizes(documents=30, bib=(5_000, 10_000, 20_000, 40_000))
 
 
 class _Run(NamedTuple):
@@ -72,12 +85,17 @@ def _details(index: _core.Index, measured: Measured) -> dict[str, float]:
 def _strategies(
     drawn: Transformations, strategies: tuple[StrategyName, ...], sizes: Sizes, with_dtd: bool = True
 ) -> dict[str, _Run]:
-    """Each strategy on the same queries and documents; all have to find the same."""
-    found: dict[str, _Run] = {}
-    for strategy in strategies:
-        index = build(drawn.queries, strategy, drawn.dtd if with_dtd else None)
-        measured = measure(index, drawn.parsed, rounds=sizes.rounds)
-        found[strategy] = _Run(measured, _details(index, measured))
+    """The strategies in turns, on the same queries and documents; all have to find the same."""
+    indexes = [build(drawn.queries, strategy, drawn.dtd if with_dtd else None) for strategy in strategies]
+    for document in drawn.documents[:_COMPARED]:
+        first, *others = (index.transform(document) for index in indexes)
+        if any(other != first for other in others):
+            raise AssertionError(f"the strategies {', '.join(strategies)} write different results")
+    times = measure_in_turns(indexes, drawn.parsed, "groups", sizes.rounds)
+    found: dict[str, _Run] = {
+        strategy: _Run(measured, _details(index, measured))
+        for strategy, index, measured in zip(strategies, indexes, times, strict=True)
+    }
     if len({(measured.results, measured.groups) for measured, _ in found.values()}) != 1:
         raise AssertionError(f"the strategies find different results: {found}")
     return found
@@ -142,12 +160,16 @@ def _growing(name: Literal["Bib", "Book"], counts: tuple[int, ...], sizes: Sizes
 
 
 def _by_number(sizes: Sizes) -> Iterator[Figure]:
-    """Figure 11, and tables 4 and 5: time by the number of queries."""
+    """Figure 11: time by the number of queries over Bib documents."""
     about = "time by number of queries over Bib documents, with the DTD"
     for count, drawn in zip(sizes.bib, _growing("Bib", sizes.bib, sizes), strict=True):
         found = _strategies(drawn, (*_PATHS, "shared"), sizes)
         yield from _curves("figure 11", found, count, _AXIS, about, _BIB_BARS.get(count))
     yield from (_ordering("figure 11", found, "F", fast) for fast in ("FW", "FWR"))
+
+
+def _by_phases(sizes: Sizes) -> Iterator[Figure]:
+    """Tables 4 and 5: time by the number of queries over Book documents."""
     for count, drawn in zip(sizes.book, _growing("Book", sizes.book, sizes), strict=True):
         found = _strategies(drawn, ("FWR", "shared"), sizes)
         yield from _curves("tables 4 and 5", found, count, _AXIS, "Book documents, with the DTD", _BOOK_BARS.get(count))
@@ -155,7 +177,7 @@ def _by_number(sizes: Sizes) -> Iterator[Figure]:
         yield from _phases("table 5", "shared", found["shared"], at=count, axis=_AXIS)
 
 
-def _by_plans(sizes: Sizes) -> Iterator[Figure]:
+def _by_plans(sizes: Sizes, with_text: bool = True) -> Iterator[Figure]:
     """Figure 12: FWR against shared post-processing; and, beyond the paper, what writing the results as XML adds."""
     about = "FWR against shared post-processing over Book documents, with the DTD, by number of unique plans"
     for count, drawn in zip(sizes.plans, _growing("Book", sizes.plans, sizes), strict=True):
@@ -163,6 +185,8 @@ def _by_plans(sizes: Sizes) -> Iterator[Figure]:
         plans = found["shared"].details["plans"]
         yield from _curves("figure 12", found, plans, "unique plans", about, _PLAN_BARS.get(count))
     yield _ordering("figure 12", found, "FWR", "shared")
+    if not with_text:
+        return
     text = measure(build(drawn.queries, dtd=drawn.dtd), drawn.parsed, "text", sizes.rounds)
     title = f"{_NAME}, results as text, Book, {count:,} queries"
     yield Figure(title, "all results as text, against groups", text.ms / found["shared"].measured.ms, "times", 3.0)
@@ -237,8 +261,16 @@ def figures(sizes: Sizes) -> Iterator[Figure]:
     yield from _by_shape("figure 9", "returns", sizes)
     yield from _basic("figure 10", "Book", 2 * sizes.basic, sizes)
     yield from _by_number(sizes)
+    yield from _by_phases(sizes)
     yield from _by_plans(sizes)
     yield from _beside_peers(sizes)
+
+
+def main_experiment(sizes: Sizes = _MAIN) -> Iterator[Figure]:
+    """Figures 11 and 12: what sharing paths gains, and what sharing the work after the paths adds."""
+    for figure in chain(_by_number(sizes), _by_plans(sizes, with_text=False)):
+        # The bars of the curves are our own aims in milliseconds, and say nothing about the paper's claims.
+        yield figure if figure.at is None else replace(figure, bar=None)
 
 
 def run(full: bool) -> Iterator[Figure]:

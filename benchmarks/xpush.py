@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import statistics
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+import numpy as np
 import pyarrow as pa
+from numpy.typing import NDArray
 
 from benchmarks.data import table
 from benchmarks.measure import Figure, in_turns_ms, median_ms, median_ratio
@@ -21,7 +23,7 @@ from sardonyx import Broker, workloads
 from sardonyx.settings import BrokerSettings, XPushSettings
 from sardonyx.workloads import load
 
-__all__ = ["run"]
+__all__ = ["main_experiment", "run"]
 
 _KINDS = {"1.15": 1.15, "10.45": 10.45}
 """Queries by their mean number of atomic predicates."""
@@ -29,6 +31,9 @@ _PER_QUERY = (1, 2, 5, 10, 20)
 _DTD = Path(workloads.__file__).parent / "data" / "psd.dtd"
 _ROOM = 4 << 30
 """Enough for all states, so that none is forgotten and made again."""
+_PARSE = "bare parse"
+_SLICE = 100
+"""The documents that a broker matches in one turn of the main experiment."""
 _VARIANTS = {
     "basic": BrokerSettings(xpush=XPushSettings(top_down=False, store_bytes=_ROOM)),
     "top-down": BrokerSettings(xpush=XPushSettings(store_bytes=_ROOM)),
@@ -118,6 +123,62 @@ def _learning(kind: str, queries: list[str], documents: list[bytes]) -> Iterator
         ratio = _hit_ratio(stats, before)
         name = f"xpush {kind}, hit ratio by data"
         yield Figure(name, "top-down", ratio, "hits/lookup", bar, at_least=True, at=done / 1e6, axis="MB processed")
+
+
+def _sorted_pairs(matches: pa.Table) -> NDArray[np.int64]:
+    """One number for each pair of document and subscription. Millions of Python strings would take too long."""
+    documents, subscriptions = (matches[name].cast(pa.int64()).to_numpy() for name in ("document", "subscription_id"))
+    return np.sort(documents << 32 | subscriptions)
+
+
+def _pass_seconds(brokers: Mapping[str, Broker], slices: Sequence[pa.Array]) -> tuple[dict[str, float], int]:
+    """CPU seconds of each broker for one pass over the documents, and the matches, which must be equal.
+
+    A first pass cannot be repeated, so the brokers take turns after each slice. The bare parse takes its turn too.
+    """
+    everyone = {_PARSE: Broker(), **brokers}
+    seconds, matches = dict.fromkeys(everyone, 0.0), 0
+    for payloads in slices:
+        answers = {}
+        for name, broker in everyone.items():
+            began = time.process_time()
+            found = broker.match_batch(payloads, threads=1)
+            seconds[name] += time.process_time() - began
+            if found.errors.num_rows:
+                raise AssertionError(f"{name} reports errors: {found.errors.slice(0, 3).to_pylist()}")
+            answers[name] = _sorted_pairs(found.matches)
+        first, *others = brokers
+        if differing := [name for name in others if not np.array_equal(answers[name], answers[first])]:
+            raise AssertionError(f"{', '.join(differing)} and {first} find different matches")
+        matches += len(answers[first])
+    return seconds, matches
+
+
+def main_experiment(counts: Sequence[int] = (50_000, 100_000, 200_000), entries: int = 2_900) -> Iterator[Figure]:
+    """Figure 5a: the time to filter 9 MB by the number of queries, with a new machine and with a completed one."""
+    title, shape = "xpush, figure 5a", {"wildcard": 0, "descendant": 0}
+    workload = load("psd", documents=entries, subscriptions=counts[-1], kind="bushy-1.15", query_shape=shape)
+    queries, payloads = list(workload.subscriptions), pa.array(list(workload.documents), pa.binary())
+    slices = [payloads.slice(start, _SLICE) for start in range(0, entries, _SLICE)]
+    for count in counts:
+        basic, optimised = (_xpush(queries[:count], _VARIANTS[variant]) for variant in ("basic", "all"))
+        inverted = Broker()
+        inverted.register_many(table(queries[:count]))
+        inverted.compact()
+        inverted.match(b"<none/>")
+        for which in ("first", "second"):
+            before = optimised.stats()
+            brokers = {"basic": basic, "optimised": optimised, "default matcher": inverted}
+            seconds, matches = _pass_seconds(brokers, slices)
+            details = {"matches_per_document": matches / entries, "parse_seconds": seconds[_PARSE]}
+            for name in brokers:
+                curve, ratio = f"{name}, {which} pass", seconds[name] / seconds[_PARSE]
+                yield Figure(title, curve, ratio, "CPU time / bare parse", details=details, at=count, axis="queries")
+            if which == "first":
+                hits = 100 * _hit_ratio(optimised.stats(), before)
+                yield Figure(title, f"optimised, hit ratio of the first pass, {count:,} queries", hits, "%")
+        for name, broker in (("basic", basic), ("optimised", optimised)):
+            yield Figure(title, f"{name}, states, {count:,} queries", broker.stats()["xpush_states"], "states")
 
 
 def run(full: bool) -> Iterator[Figure]:

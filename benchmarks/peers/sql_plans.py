@@ -16,7 +16,7 @@ import pyarrow as pa
 from benchmarks.quotes import COMPARISONS, FIELDS, VALUES, Quotes
 from sardonyx.store.db import bulk
 
-__all__ = ["MODELLED", "PLANS", "Cost", "SqlPlans"]
+__all__ = ["MODELLED", "PLANS", "Cost", "Plan", "SqlPlans"]
 
 Plan = Literal["recursive", "shared", "buckets", "unrolled"]
 PLANS: tuple[Plan, ...] = ("recursive", "shared", "buckets", "unrolled")
@@ -40,11 +40,11 @@ WITH RECURSIVE reached (document, node, is_final) AS (
     WHERE r.is_final = 0 AND p.document = r.document
         AND c.previous = r.node AND c.predicate = p.predicate AND c.constant BETWEEN p.low AND p.high
 )
-SELECT coalesce(sum(is_final), 0), count(*) FROM reached
 """
+_COUNTED = _RECURSIVE + "SELECT coalesce(sum(is_final), 0), count(*) FROM reached"
 
 
-def _unrolled(comparisons: int) -> str:
+def _unrolled(comparisons: int, columns: str = "count(*)") -> str:
     """Figure 4.2: pairs of a message's values probe the index, and its rows are checked against the other values."""
     places = range(1, comparisons + 1)
     others = "".join(f" CROSS JOIN unequal AS p{place}" for place in places[1:])
@@ -54,7 +54,7 @@ def _unrolled(comparisons: int) -> str:
         for place in places
     )
     return (
-        f"SELECT count(*) FROM equal AS e CROSS JOIN unequal AS p1 CROSS JOIN unrolled AS u{others}"
+        f"SELECT {columns} FROM equal AS e CROSS JOIN unequal AS p1 CROSS JOIN unrolled AS u{others}"
         f" WHERE u.predicate_0 = e.predicate AND u.constant_0 = e.constant{tests}"
     )
 
@@ -124,15 +124,26 @@ class SqlPlans:
 
     def match(self, plan: Plan) -> int:
         """How many notifications there are."""
-        statement = _unrolled(COMPARISONS) if plan == "unrolled" else _RECURSIVE.format(plan=plan)
+        statement = _unrolled(COMPARISONS) if plan == "unrolled" else _COUNTED.format(plan=plan)
         return int(self._raw.execute(statement).fetchone()[0])
+
+    def notifications(self, plan: Plan) -> list[tuple[int, int]]:
+        """The numbers of the message and the subscription of each notification, sorted."""
+        if plan == "unrolled":
+            statement = _unrolled(COMPARISONS, "e.document, u.number")
+        else:
+            # The final nodes are numbered in the order of the subscriptions.
+            first = f"SELECT min(node) FROM {plan}_chain WHERE is_final = 1"
+            final = f"SELECT document, node - ({first}) FROM reached WHERE is_final = 1"
+            statement = _RECURSIVE.format(plan=plan) + final
+        return sorted(self._raw.execute(statement).fetchall())
 
     def cost(self, plan: Plan) -> Cost:
         """The cost of a plan, counted. DuckDB does other work for the same rows: it uses hash joins."""
         first = len(self._quotes.values) * _EQUAL_PROBES
         if plan == "unrolled":
             return Cost(first * _UNEQUAL_PROBES, self._raw.execute(_unrolled(1)).fetchone()[0])
-        final, rows = self._raw.execute(_RECURSIVE.format(plan=plan)).fetchone()
+        final, rows = self._raw.execute(_COUNTED.format(plan=plan)).fetchone()
         return Cost(first + (rows - final) * _UNEQUAL_PROBES, rows)
 
     def modelled(self, plan: Plan) -> Cost:
