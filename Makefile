@@ -1,6 +1,6 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-costly test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint types release-core bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-costly test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint types release-core bench bench-full papers figures docs docs-check site clean
 SHELL := bash
 
 VENV := .venv
@@ -281,6 +281,9 @@ bench: release-core $(VENV)/.measuring ## the benchmarks at a size that takes mi
 
 bench-full: release-core $(VENV)/.measuring ## the benchmarks at full size (hours)
 	$(BIN)/python -m benchmarks --full
+
+papers: release-core ## repeat the main experiment of each of the five papers (about 10 minutes after the build)
+	$(BIN)/python -m benchmarks --papers --output benchmarks/results/papers
 
 figures: release-core $(VENV)/.measuring ## measure the README's figures and the main comparisons of docs/benchmarks.md (about half an hour)
 	$(BIN)/python -m benchmarks --only mixed --only spark_fields --only queues --only events --only beside --only rules --only sites

@@ -1,10 +1,11 @@
-"""Run the benchmarks: `python -m benchmarks [--full] [--only NAME] [--against PYTHON] [--size N] [--output FOLDER]`.
+"""Run the benchmarks: `python -m benchmarks [--full | --papers] [--only NAME] [--output FOLDER]`.
 
-What is done is written after each benchmark: one that fails, or Ctrl-C, loses nothing of the others.
+Each figure is written as soon as it is measured, so a benchmark that fails, or Ctrl-C, loses no earlier figure.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
+from benchmarks import data
 from benchmarks.measure import Figure, machine, write
 
 BENCHMARKS = {
@@ -81,6 +83,18 @@ BENCHMARKS = {
     "spark_buckets": "CPU time of stream joins on the driver and on the executors, and with ten times the state",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
+PAPERS = {
+    "xpush": "Gupta and Suciu 2003, figure 5a",
+    "transformations": "Diao and Franklin 2003, figures 11 and 12",
+    "relational_plans": "Tian et al. 2004, tables 5.1 and 5.2",
+    "routing": "Diao, Rizvi and Franklin 2004, figure 9",
+    "joins": "Hong et al. 2007, figure 8",
+}
+"""The benchmarks that have a function `main_experiment`, and the part of a paper that it repeats."""
+_GENERATED = (
+    "The folder ../shared/data is absent, so generated documents and queries stand in for the third-party corpora, "
+    "under the same names. Their figures are not comparable with those in docs/benchmarks.md."
+)
 _COMPARING = (
     "mixed",
     "corpora",
@@ -98,8 +112,16 @@ _COMPARING = (
 _SIZED = ("esper", "stateful", "propagation", "fan_out", "storing", "growing")
 
 
+def _figures(name: str, papers: bool, full: bool, against: str | None, size: int | None) -> Iterator[Figure]:
+    module = import_module(f"benchmarks.{name}")
+    options: dict[str, object] = {"against": against} if name in _COMPARING else {}
+    options |= {"size": size} if name in _SIZED else {}
+    yield from module.main_experiment() if papers else module.run(full, **options)
+
+
 @click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))
 @click.option("--full", is_flag=True, help="Full sizes instead of sizes that take minutes.")
+@click.option("--papers", is_flag=True, help=f"Repeat only the main experiment of the papers, in: {', '.join(PAPERS)}.")
 @click.option("--only", type=click.Choice(list(BENCHMARKS)), multiple=True, help="Run these only.")
 @click.option(
     "--against",
@@ -109,20 +131,25 @@ _SIZED = ("esper", "stateful", "propagation", "fan_out", "storing", "growing")
 )
 @click.option("--size", type=click.IntRange(300), help=f"The number of subscriptions in: {', '.join(_SIZED)}.")
 @click.option("--output", type=click.Path(path_type=Path), default=Path(__file__).parent / "results", show_default=True)
-def main(full: bool, only: tuple[str, ...], against: str | None, size: int | None, output: Path) -> None:
+def main(full: bool, papers: bool, only: tuple[str, ...], against: str | None, size: int | None, output: Path) -> None:
     """Measure Sardonyx beside its peers and write JSON, a Markdown page and plots.
 
-    Without --only all run. docs/benchmarks.md has the methods.
+    Without --only all run. docs/benchmarks.md and docs/internals/papers.md have the methods.
     """
+    descriptions = PAPERS if papers else BENCHMARKS
+    names = only or tuple(descriptions)
+    if papers and (full or not set(names) <= set(PAPERS)):
+        raise click.UsageError(f"--papers has one size, and runs only these benchmarks: {', '.join(PAPERS)}")
     console = Console()
-    about = machine()
-    console.print(f"Measuring the {about['core']} build.")
+    has_stand_ins = data.is_generated() and not papers
+    about = machine() | ({"documents": "generated"} if papers or has_stand_ins else {})
+    console.print(f"Measuring the {about['core']} build. The results go to {output}.")
     if about["core"] != "release":
         console.print("This core is not fully optimised. For figures to publish, run `make release-core` first.")
+    if has_stand_ins:
+        console.print(_GENERATED)
     figures: list[Figure] = []
     failures: dict[str, str] = {}
-    page = output / "results.md"
-    names = only or tuple(BENCHMARKS)
     columns = (
         SpinnerColumn(),
         TextColumn("{task.description}"),
@@ -133,18 +160,20 @@ def main(full: bool, only: tuple[str, ...], against: str | None, size: int | Non
     with Progress(*columns, console=console, transient=True) as progress:
         task = progress.add_task("", total=len(names))
         try:
-            for name in names:
-                progress.update(task, description=f"{name}: {BENCHMARKS[name]}")
-                options: dict[str, object] = {"against": against} if name in _COMPARING else {}
-                options |= {"size": size} if name in _SIZED else {}
+            for number, name in enumerate(names, 1):
+                progress.update(task, description=f"{name}: {descriptions[name]}")
+                progress.console.print(f"[bold]{number} of {len(names)}, {name}[/]: {descriptions[name]}")
+                first = len(figures)
                 try:
-                    for figure in import_module(f"benchmarks.{name}").run(full, **options):
+                    for figure in _figures(name, papers, full, against, size):
                         figures.append(figure)
-                        progress.console.print(f"{figure.benchmark}: {figure.name}: {figure.value:,.3f} {figure.unit}")
+                        progress.console.print(f"{figure.benchmark}: {figure.label}: {figure.value:,.3f} {figure.unit}")
+                        # Other benchmarks may yield while their servers run, and drawing would disturb them.
+                        write(figures, failures, output, about, redraw=[figure] if papers else [])
                 except Exception as error:
                     failures[name] = f"{type(error).__name__}: {error}"
                     progress.console.print(f"[red]{name} broke off[/]: {failures[name]}")
-                page = write(figures, failures, output, about)
+                page = write(figures, failures, output, about, redraw=[] if papers else figures[first:])
                 progress.advance(task)
         except KeyboardInterrupt:
             page = write(figures, {**failures, "all": "stopped by hand"}, output, about)
@@ -152,8 +181,10 @@ def main(full: bool, only: tuple[str, ...], against: str | None, size: int | Non
     for figure in figures:
         bar = "" if figure.bar is None else f"{'≥' if figure.at_least else '≤'} {figure.bar:g}"
         verdict = {None: "", True: "[green]reached[/]", False: "[red]missed[/]"}[figure.reached]
-        shown.add_row(figure.benchmark, figure.name, f"{figure.value:,.3f} {figure.unit}", bar, verdict)
+        shown.add_row(figure.benchmark, figure.label, f"{figure.value:,.3f} {figure.unit}", bar, verdict)
     console.print(shown)
+    if has_stand_ins:
+        console.print(_GENERATED)
     console.print(f"written to {page}")
     if failures:
         raise SystemExit(1)

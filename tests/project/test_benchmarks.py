@@ -6,19 +6,35 @@ import asyncio
 import json
 import os
 import sys
+from collections.abc import Iterator
 from importlib import import_module
+from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
-from benchmarks import contenders, corpora, endpoints, events, joins, mixed, relational_plans, transformations
-from benchmarks.__main__ import BENCHMARKS
+from benchmarks import (
+    contenders,
+    corpora,
+    data,
+    endpoints,
+    events,
+    joins,
+    mixed,
+    relational_plans,
+    routing,
+    searches,
+    transformations,
+    xpush,
+)
+from benchmarks.__main__ import BENCHMARKS, PAPERS, main
 from benchmarks.measure import Figure, median_ms, on_one_core, write
 from benchmarks.peers.lxml_loop import LxmlLoop
 from benchmarks.peers.sql_plans import MODELLED, PLANS
 from benchmarks.population import bare_parse_ms, time_population
 from benchmarks.quotes import Quotes
+from click.testing import CliRunner
 
 from sardonyx import Broker
 
@@ -40,6 +56,49 @@ def test_results_are_written_and_drawn(tmp_path: Path) -> None:
         True,
     ]
     assert {path.name for path in tmp_path.glob("*.png")} == {"curve.png", "bars.png"}
+
+
+def test_each_figure_is_written_at_once_and_stand_ins_are_announced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def run(full: bool) -> Iterator[Figure]:
+        yield Figure("early", "one", 1.0, "s")
+        written = json.loads((tmp_path / "results.json").read_text())
+        assert [figure["name"] for figure in written["figures"]] == ["one"]
+        assert written["machine"]["documents"] == "generated"
+
+    monkeypatch.setattr(data, "SHARED", tmp_path / "absent")
+    monkeypatch.setattr(routing, "run", run)
+    monkeypatch.setattr("benchmarks.measure._draw", lambda figures, path: path.touch())
+    done = CliRunner().invoke(main, ["--only", "routing", "--output", str(tmp_path)])
+    assert done.exit_code == 0, done.output
+    assert "generated documents" in " ".join(done.output.split())
+    assert (tmp_path / "early.png").exists()
+
+
+def test_generated_inputs_stand_in_for_the_shared_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(data, "SHARED", tmp_path / "absent")
+    for name in data.REAL_CORPORA:
+        assert not Broker().match_batch(data.corpus(name)).errors.num_rows
+    assert len(searches.vocabulary(searches.feeds())) > 1_000
+    assert all(len(data.rules_of(syntax).asserts) > 300 for syntax in ("UBL", "CII"))
+
+
+_TINY_EXPERIMENTS = {
+    "xpush": lambda: xpush.main_experiment(counts=(50,), entries=5),
+    "transformations": lambda: transformations.main_experiment(transformations.Sizes(2, bib=(20,), plans=(20,))),
+    "relational_plans": lambda: islice(relational_plans.main_experiment(300, messages=20, rounds=1), 4),
+    "routing": lambda: routing.main_experiment(2_000, repetitions=(3,), messages=5),
+    "joins": lambda: joins.main_experiment(counts=(20,), pairs=1),
+}
+
+
+@pytest.mark.parametrize("name", PAPERS)
+def test_the_main_experiment_of_a_paper_in_a_tiny_size(name: str) -> None:
+    """The experiment itself compares the answers of its methods."""
+    curves = [figure for figure in _TINY_EXPERIMENTS[name]() if figure.at is not None]
+    assert len({figure.name for figure in curves}) >= 3
+    assert all(figure.value > 0 for figure in curves)
 
 
 def test_populations_are_timed() -> None:
@@ -95,7 +154,7 @@ def test_plans_in_sql_agree() -> None:
     """The benchmark itself compares how many notifications each plan finds."""
     figures = list(relational_plans.plans(Quotes.draw(1_000, 60, 1_200, symbols=2), "plans", 1, "axis"))
     names = {figure.name for figure in figures}
-    assert {f"{engine}, {plan}" for engine in ("sqlite", "duckdb") for plan in ("ours", *PLANS)} < names
+    assert {f"{engine}, {plan}" for engine in ("sqlite", "duckdb") for plan in ("Sardonyx", *PLANS)} < names
     assert figures[0].details["found"] > 500
     for metric in ("index lookups", "rows retrieved"):
         cost = {figure.name: figure.value for figure in figures if figure.benchmark.endswith(metric)}
