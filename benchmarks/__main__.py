@@ -140,7 +140,7 @@ def main(full: bool, papers: bool, only: tuple[str, ...], against: str | None, s
     names = only or tuple(descriptions)
     if papers and (full or not set(names) <= set(PAPERS)):
         raise click.UsageError(f"--papers has one size, and runs only these benchmarks: {', '.join(PAPERS)}")
-    console = Console()
+    console = Console(soft_wrap=True)
     has_stand_ins = data.is_generated() and not papers
     about = machine() | ({"documents": "generated"} if papers or has_stand_ins else {})
     console.print(f"Measuring the {about['core']} build. The results go to {output}.")

@@ -33,7 +33,6 @@ _FLAT = "two levels, 6 leaves"
 _COMPLEX = "three levels, 16 leaves"
 _LEAVES, _SKEW = 6, 0.8
 """The defaults of the paper's table 5."""
-_LATER = "Sardonyx, later pairs"
 _PIECE = 5_000
 """Items that are published at once."""
 _RATE_BAR, _GROWTH_BAR, _RATIO_BAR = 5_000.0, 1.5, 1_000.0
@@ -330,37 +329,39 @@ def _query_as_in_paper(chance: random.Random) -> str:
     return f"/r{first} FOLLOWED BY{{{equalities}, INF}} /r{second}"
 
 
-def _join_pair(engine: Engine, peers: dict[str, Peer], number: int) -> tuple[dict[str, float], int]:
-    """CPU milliseconds of each method for the second of two equal documents, and how many queries join the two."""
-    document = ("<r>" + "".join(f"<l{n}>{number}-{n}</l{n}>" for n in range(1, _LEAVES + 1)) + "</r>").encode()
-    engine.notify(document)
-    expected, seconds = engine.notify(document)
-    ms = {_LATER: seconds * 1000}
-    for name, peer in peers.items():
-        peer.hear(document)
-        ms[name] = peer.hear(document).seconds * 1000
-        if sorted(match.query for match in peer.matches) != sorted(expected):
-            raise AssertionError(f"{name} and Sardonyx find different queries")
-    return ms, len(expected)
+def _pairs_in_turns(queries: Sequence[str], pairs: int) -> Iterator[tuple[dict[str, float], int]]:
+    """For each pair of equal documents: every method's CPU milliseconds for the second, and the queries that match."""
+    index = register(queries)
+    notifying, counting = Engine(index), Engine(index)
+    peers = {"SQL, each query": Peer(queries, _sql("none")), "SQL, each template": Peer(queries, _sql("templates"))}
+    for pair in range(pairs):
+        document = ("<r>" + "".join(f"<l{n}>{pair}-{n}</l{n}>" for n in range(1, _LEAVES + 1)) + "</r>").encode()
+        for joining in (notifying, counting, *peers.values()):
+            joining.hear(document)
+        seconds = {name: peer.hear(document).seconds for name, peer in peers.items()}
+        expected, seconds["Sardonyx"] = notifying.notify(document)
+        counted, seconds["Sardonyx, only counting"] = counting.hear(document)
+        for name, peer in peers.items():
+            if sorted(match.query for match in peer.matches) != sorted(expected):
+                raise AssertionError(f"{name} and Sardonyx find different queries")
+        if counted != len({queries[number] for number in expected}):
+            raise AssertionError(f"Sardonyx counts {counted} distinct queries, and notifies another number")
+        yield {name: 1000 * each for name, each in seconds.items()}, len(expected)
 
 
 def main_experiment(counts: Sequence[int] = (10, 100, 1_000, 10_000, 100_000), pairs: int = 3) -> Iterator[Figure]:
     """Figure 8: the time to join two documents of six leaves, by the number of queries.
 
-    Every method gets all queries, also the equal ones. Sardonyx remembers which queries a pair satisfies, so its first
-    pair has a curve of its own; the other curves are medians of the `pairs` after it.
+    Every method gets all queries, also the equal ones. A first pair fills the caches, and its time is among the
+    details. The curves are medians of the `pairs` after it.
     """
     chance = random.Random(8)
-    drawn = [_query_as_in_paper(chance) for _ in range(counts[-1])]
+    queries = [_query_as_in_paper(chance) for _ in range(counts[-1])]
     for count in counts:
-        queries = drawn[:count]
-        engine = Engine(register(queries))
-        peers = {"SQL, each query": Peer(queries, _sql("none")), "SQL, each template": Peer(queries, _sql("templates"))}
-        (first, found), *later = (_join_pair(engine, peers, number) for number in range(1 + pairs))
-        curves = {name: statistics.median(ms[name] for ms, _ in later) for name in (*peers, _LATER)}
-        curves["Sardonyx, first pair"] = first[_LATER]
-        details = {"distinct": len(set(queries)), "found": found}
-        for name, ms in curves.items():
+        (first, found), *later = _pairs_in_turns(queries[:count], 1 + pairs)
+        for name in first:
+            ms = statistics.median(times[name] for times, _ in later)
+            details = {"distinct": len(set(queries[:count])), "found": found, "first_ms": first[name]}
             yield Figure(f"{_NAME}, figure 8", name, ms, "ms/pair", details=details, at=count, axis="queries")
 
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from itertools import cycle
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from sardonyx._core import BUILD
 
@@ -34,6 +34,8 @@ __all__ = [
     "spark_peaks",
     "write",
 ]
+
+Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +93,9 @@ def in_turns_ms(works: Sequence[Callable[[], object]], rounds: int, per: int = 1
     return times
 
 
-def cpu_ms_in_turns(works: Mapping[str, Callable[[], object]], rounds: int, per: int = 1) -> dict[str, float]:
+def cpu_ms_in_turns(works: Mapping[Key, Callable[[], object]], rounds: int, per: int = 1) -> dict[Key, float]:
     """The median CPU time of each work, in milliseconds per item. In each round, every work runs once."""
-    times: dict[str, list[float]] = {name: [] for name in works}
+    times: dict[Key, list[float]] = {name: [] for name in works}
     for _ in range(rounds):
         for name, work in works.items():
             began = time.process_time()
@@ -256,11 +258,13 @@ def _draw_curves(figures: list[Figure], drawing: Drawing) -> None:
         if figure.at is None and figure.unit == curves[0].unit:
             axes.axhline(figure.value, linestyle="--", linewidth=0.8, label=figure.name)
     places = sorted({figure.at or 0 for figure in curves})
-    if 0 < 10 * places[0] < places[-1]:
+    is_share = curves[0].unit.startswith("%")
+    # With two logarithmic axes, proportional growth is a straight line.
+    if places[0] > 0 and not (is_share and places[-1] <= 10 * places[0]):
         axes.set_xscale("log")
-    else:
+    if places[0] <= 0 or places[-1] < 100 * places[0]:
         axes.set_xticks(places)
-    if curves[0].unit.startswith("%"):
+    if is_share:
         axes.set_ylim(bottom=0)
     else:
         axes.set_yscale("log")
@@ -287,10 +291,14 @@ def _draw_bars(figures: list[Figure], drawing: Drawing) -> None:
     drawing.set(size_inches=(9, 0.6 * len(figures) + 1.2), layout_engine="tight")
     axes = drawing.subplots()
     labels = [f"{figure.name} ({figure.unit})" for figure in figures]
-    axes.barh(labels, [figure.value for figure in figures], color="#345d7e")
+    bars = axes.barh(labels, [figure.value for figure in figures], color="#345d7e")
+    axes.bar_label(bars, fmt="{:,.2f}", padding=3)
     for place, figure in enumerate(figures):
         if figure.bar is not None:
             axes.plot([figure.bar, figure.bar], [place - 0.4, place + 0.4], color="#b3402a")
     axes.set_xscale("log")
+    axes.xaxis.set_major_formatter("{x:,.10g}")
+    axes.minorticks_off()
+    axes.spines[["top", "right"]].set_visible(False)
     axes.invert_yaxis()
     axes.set_title(f"{figures[0].benchmark} (line: the bar to reach)")

@@ -7,7 +7,7 @@ bindings count and which nodes belong to them, before the message factory writes
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 from multiprocessing import get_context
@@ -37,7 +37,7 @@ _AXIS = "queries"
 _NAME = "transformations"
 _MANY_VALUES = 100
 """MaxValue where the number of queries varies: the paper says so for Bib, and names none for Book."""
-_COMPARED = 3
+_COMPARED = 2
 """The documents whose results are compared as text. For the others, the numbers of results and groups are compared."""
 _BOOK_BARS = {50_000: 3.0}
 _BIB_BARS = {40_000: 3.0}
@@ -66,7 +66,7 @@ class Sizes:
 
 FULL = Sizes()
 REDUCED = Sizes(20, 2_000, (1_000, 3_000, 10_000), (3_000, 10_000), (5_000, 10_000, 20_000), registered=20_000)
-_MAIN = Sizes(documents=30, bib=(5_000, 10_000, 20_000, 40_000))
+_MAIN = Sizes(documents=20, bib=(5_000, 15_000, 40_000), plans=(12_000, 40_000, 120_000))
 
 
 class _Run(NamedTuple):
@@ -85,20 +85,33 @@ def _details(index: _core.Index, measured: Measured) -> dict[str, float]:
 def _strategies(
     drawn: Transformations, strategies: tuple[StrategyName, ...], sizes: Sizes, with_dtd: bool = True
 ) -> dict[str, _Run]:
-    """The strategies in turns, on the same queries and documents; all have to find the same."""
-    indexes = [build(drawn.queries, strategy, drawn.dtd if with_dtd else None) for strategy in strategies]
-    for document in drawn.documents[:_COMPARED]:
-        first, *others = (index.transform(document) for index in indexes)
-        if any(other != first for other in others):
-            raise AssertionError(f"the strategies {', '.join(strategies)} write different results")
-    times = measure_in_turns(indexes, drawn.parsed, "groups", sizes.rounds)
-    found: dict[str, _Run] = {
-        strategy: _Run(measured, _details(index, measured))
-        for strategy, index, measured in zip(strategies, indexes, times, strict=True)
+    """Each strategy on the same queries and documents; all have to find the same."""
+    return _populations([drawn], strategies, sizes, with_dtd)[0]
+
+
+def _populations(
+    populations: Sequence[Transformations], strategies: tuple[StrategyName, ...], sizes: Sizes, with_dtd: bool = True
+) -> list[dict[str, _Run]]:
+    """Each strategy on several populations with the same documents.
+
+    All take turns, so that a change in the speed of the machine does not bend a curve.
+    """
+    indexes = {
+        (number, strategy): build(drawn.queries, strategy, drawn.dtd if with_dtd else None)
+        for number, drawn in enumerate(populations)
+        for strategy in strategies
     }
-    if len({(measured.results, measured.groups) for measured, _ in found.values()}) != 1:
-        raise AssertionError(f"the strategies find different results: {found}")
-    return found
+    times = measure_in_turns(list(indexes.values()), populations[0].parsed, "groups", sizes.rounds)
+    runs: list[dict[str, _Run]] = [{} for _ in populations]
+    for ((number, strategy), index), measured in zip(indexes.items(), times, strict=True):
+        runs[number][strategy] = _Run(measured, _details(index, measured))
+    compared = populations[0].documents[:_COMPARED]
+    for number, found in enumerate(runs):
+        first, *others = (list(map(indexes[number, strategy].transform, compared)) for strategy in strategies)
+        counts = {(measured.results, measured.groups) for measured, _ in found.values()}
+        if len(counts) != 1 or any(other != first for other in others):
+            raise AssertionError(f"the strategies find different results: {found}")
+    return runs
 
 
 def _curves(
@@ -154,24 +167,24 @@ def _by_shape(title: str, parameter: Literal["predicates", "returns"], sizes: Si
         yield from _curves(title, _strategies(drawn, (*_PATHS, "shared"), sizes), value, axis, about)
 
 
-def _growing(name: Literal["Bib", "Book"], counts: tuple[int, ...], sizes: Sizes) -> Iterator[Transformations]:
+def _growing(name: Literal["Bib", "Book"], counts: tuple[int, ...], sizes: Sizes) -> list[Transformations]:
     drawn = draw_as_in_paper(name, counts[-1], sizes.documents, _MANY_VALUES)
-    return (replace(drawn, queries=drawn.queries[:count]) for count in counts)
+    return [replace(drawn, queries=drawn.queries[:count]) for count in counts]
 
 
 def _by_number(sizes: Sizes) -> Iterator[Figure]:
     """Figure 11: time by the number of queries over Bib documents."""
     about = "time by number of queries over Bib documents, with the DTD"
-    for count, drawn in zip(sizes.bib, _growing("Bib", sizes.bib, sizes), strict=True):
-        found = _strategies(drawn, (*_PATHS, "shared"), sizes)
+    runs = _populations(_growing("Bib", sizes.bib, sizes), (*_PATHS, "shared"), sizes)
+    for count, found in zip(sizes.bib, runs, strict=True):
         yield from _curves("figure 11", found, count, _AXIS, about, _BIB_BARS.get(count))
     yield from (_ordering("figure 11", found, "F", fast) for fast in ("FW", "FWR"))
 
 
 def _by_phases(sizes: Sizes) -> Iterator[Figure]:
     """Tables 4 and 5: time by the number of queries over Book documents."""
-    for count, drawn in zip(sizes.book, _growing("Book", sizes.book, sizes), strict=True):
-        found = _strategies(drawn, ("FWR", "shared"), sizes)
+    runs = _populations(_growing("Book", sizes.book, sizes), ("FWR", "shared"), sizes)
+    for count, found in zip(sizes.book, runs, strict=True):
         yield from _curves("tables 4 and 5", found, count, _AXIS, "Book documents, with the DTD", _BOOK_BARS.get(count))
         yield from _phases("table 4", "FWR", found["FWR"], at=count, axis=_AXIS)
         yield from _phases("table 5", "shared", found["shared"], at=count, axis=_AXIS)
@@ -180,13 +193,14 @@ def _by_phases(sizes: Sizes) -> Iterator[Figure]:
 def _by_plans(sizes: Sizes, with_text: bool = True) -> Iterator[Figure]:
     """Figure 12: FWR against shared post-processing; and, beyond the paper, what writing the results as XML adds."""
     about = "FWR against shared post-processing over Book documents, with the DTD, by number of unique plans"
-    for count, drawn in zip(sizes.plans, _growing("Book", sizes.plans, sizes), strict=True):
-        found = _strategies(drawn, ("FWR", "shared"), sizes)
+    populations = _growing("Book", sizes.plans, sizes)
+    for count, found in zip(sizes.plans, _populations(populations, ("FWR", "shared"), sizes), strict=True):
         plans = found["shared"].details["plans"]
         yield from _curves("figure 12", found, plans, "unique plans", about, _PLAN_BARS.get(count))
     yield _ordering("figure 12", found, "FWR", "shared")
     if not with_text:
         return
+    drawn = populations[-1]
     text = measure(build(drawn.queries, dtd=drawn.dtd), drawn.parsed, "text", sizes.rounds)
     title = f"{_NAME}, results as text, Book, {count:,} queries"
     yield Figure(title, "all results as text, against groups", text.ms / found["shared"].measured.ms, "times", 3.0)

@@ -8,7 +8,6 @@ import os
 import sys
 from collections.abc import Iterator
 from importlib import import_module
-from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -87,7 +86,7 @@ def test_generated_inputs_stand_in_for_the_shared_folder(tmp_path: Path, monkeyp
 _TINY_EXPERIMENTS = {
     "xpush": lambda: xpush.main_experiment(counts=(50,), entries=5),
     "transformations": lambda: transformations.main_experiment(transformations.Sizes(2, bib=(20,), plans=(20,))),
-    "relational_plans": lambda: islice(relational_plans.main_experiment(300, messages=20, rounds=1), 4),
+    "relational_plans": lambda: relational_plans._on_sqlite("", "", {1: Quotes.draw(100, 10, 50, 1)}, 10, 1),
     "routing": lambda: routing.main_experiment(2_000, repetitions=(3,), messages=5),
     "joins": lambda: joins.main_experiment(counts=(20,), pairs=1),
 }
