@@ -97,7 +97,7 @@ def _on_sqlite(title: str, axis: str, rows: dict[float, Quotes], messages: int, 
         yield Figure(title, name, ms, "ms/message", details={"found": found[at]}, at=at, axis=axis)
 
 
-def main_experiment(subscriptions: int = 30_000, messages: int = 200, rounds: int = 3) -> Iterator[Figure]:
+def main_experiment(subscriptions: int = 30_000, messages: int = 200, rounds: int = 7) -> Iterator[Figure]:
     """Tables 5.1 and 5.2 on SQLite, with the three plans that the paper measures and ours."""
     for title, axis, rows in _tables(subscriptions, messages):
         yield from _on_sqlite(title, axis, rows, messages, rounds)
