@@ -201,8 +201,10 @@ def _documents(write: _Writer, count: int) -> list[bytes]:
 def corpus(name: str) -> list[bytes]:
     """The stand-in for one corpus."""
     if name == "NITF":
-        shape = {"doc_depth": _NEWS_DEPTH, "max_repeats": 5}
-        return list(load("nitf", dtd=_NEWS_DTD, documents=500, document_shape=shape).documents)
+        shape = {"doc_depth": _NEWS_DEPTH, "max_repeats": 4}
+        articles = load("nitf", dtd=_NEWS_DTD, documents=500, document_shape=shape).documents
+        # The benchmark `spark_fields` reads `body/@dir`, which the small DTD lacks.
+        return [article.replace(b' lang="', b' dir="') for article in articles]
     return _documents(*_CORPORA[name])
 
 
