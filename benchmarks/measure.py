@@ -258,13 +258,14 @@ def _draw_curves(figures: list[Figure], drawing: Drawing) -> None:
         if figure.at is None and figure.unit == curves[0].unit:
             axes.axhline(figure.value, linestyle="--", linewidth=0.8, label=figure.name)
     places = sorted({figure.at or 0 for figure in curves})
-    is_share = curves[0].unit.startswith("%")
+    values = [figure.value for figure in figures if figure.unit == curves[0].unit]
+    is_linear = curves[0].unit.startswith("%") or max(values) < 3 * min(values)
     # With two logarithmic axes, proportional growth is a straight line.
-    if places[0] > 0 and not (is_share and places[-1] <= 10 * places[0]):
+    if places[0] > 0 and not (is_linear and places[-1] <= 10 * places[0]):
         axes.set_xscale("log")
     if places[0] <= 0 or places[-1] < 100 * places[0]:
         axes.set_xticks(places)
-    if is_share:
+    if is_linear:
         axes.set_ylim(bottom=0)
     else:
         axes.set_yscale("log")
