@@ -167,10 +167,10 @@ def test_each_reader_gets_the_wanted_mails_and_no_others(browser, mailbox, tmp_p
         "ana": found(ana_word),
         "ben": [(digest_at(moment), title) for moment, title in found(ben_word) if digest_at(moment)],
         "carla": [(max(moment, at("Wed 09:00")), f"{amount:,.2f} EUR") for moment, amount in large],
-        # The second deadline is later by the eight hours for which the service was stopped.
+        # The second deadline keeps its time, although the service was stopped for eight hours of its window.
         "dan": [
             (at(time), f"No ship followed order {number} within 1 day")
-            for time, number in (("Tue 11:30", 102), ("Fri 23:30", 104), ("Sun 10:30", 105))
+            for time, number in (("Tue 11:30", 102), ("Fri 15:30", 104), ("Sun 10:30", 105))
         ],
         "ops": [
             (at("Mon 11:30"), f"Sardonyx: {address} gets no notifications"),

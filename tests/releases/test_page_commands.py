@@ -108,6 +108,6 @@ def test_command_on_spark(line: str) -> None:
             if endless and printed.startswith("batch 0"):
                 process.send_signal(signal.SIGINT)
     assert process.returncode == (codes.INTERRUPTED if endless else codes.FOUND), output
-    of_demo = "100 alerts" if "--keep" in line else "100,000 subscriptions"
+    of_demo = "100 documents" if "--keep" in line else "100,000 subscriptions"
     of_run = "1 document, 2 rows" if "--linked" in line else "1 document, 1 matched"
     assert (of_demo if "demo" in line else of_run) in output
