@@ -29,6 +29,10 @@ def test_a_stream_with_a_slow_clock_keeps_no_quiet_period_of_other_streams():
     check_together(ServiceRunner(), mix(9, last="rules"), 9)
 
 
+def test_an_edit_keeps_the_deadlines_that_a_source_without_progress_has_held():
+    check_together(ServiceRunner(), mix(30, last="rebuilds"), 30)
+
+
 def test_business_dates_make_no_invoice_late():
     check_switch(ServiceRunner(), "business_dates", [0], size=10)
 

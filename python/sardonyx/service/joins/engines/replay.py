@@ -46,6 +46,8 @@ _SCANNED_NUMBERS = 2000
 """The range of document numbers that one statement searches."""
 _UNSETTLED = Settled(-FOREVER_US)
 _DAY_US = 86_400_000_000
+_RELEASE_US = 60_000_000
+"""For this long after a hold has ended, its deadlines may still be open."""
 _LOGGED_US = 29 * _DAY_US
 """For this long, retention leaves an absence in the log."""
 
@@ -213,27 +215,41 @@ class Replay:
 
     def _former_progress(self) -> tuple[int, int, int]:
         """`EditTimes.open_from_us`, the least progress of an input that was behind, and `EditTimes.fired_us`."""
-        settings, times_us, held_us, fired_us = self.broker.settings, [FOREVER_US], FOREVER_US, -FOREVER_US
-        with self._store.reading() as connection:
-            last = history.previous_document(connection, self._streams, self._edit.document + 1)
-            documents = [document for _, document in history.documents_in(connection, [last])]
-        times_us += stated_times(settings, documents).values()
-        times_us.append(to_microseconds(next((each.arrival for each in documents), None) or datetime.now(UTC)))
+        last_us = self._time_of_last(self._edit.document) or to_microseconds(datetime.now(UTC))
+        times_us, held_us, fired_us = [last_us], FOREVER_US, -FOREVER_US
         ids = {each.stream_set_id for engine in self._engines for each in engine.stream_sets()}
         for each in self.broker.joins.stream_sets():
             if each.stream_set_id in ids:
                 times_us += filter(None, (each.watermark_us, each.next_deadline_us))
         recent = join_advances.recent(self._store, self._edit.advance, tenant_key(self._owner))
-        for advance in recent:
+        since_us = to_microseconds(recent[-1].advance.advanced_at) - _RELEASE_US if recent else 0
+        stopped_us = None  # where time has stood since an input that has read nothing began to hold it
+        for _, document, advance in recent:
             inputs = [each[:2] for each in advance.progress or (advance.pause.read if advance.pause else ())]
             read_us = [time_us for stream, time_us in inputs if time_us is not None and self._reads(stream)]
-            if (recent[-1].advanced_at - advance.advanced_at).total_seconds() < 60:
+            advanced_us = to_microseconds(advance.advanced_at)
+            if advanced_us > since_us:
                 times_us += read_us
             if advance.progress is not None:
-                held_us = min(read_us, default=FOREVER_US)
+                if advanced_us > max(since_us, last_us - _RELEASE_US):  # the previous report has held until then
+                    times_us.append(held_us)
+                holding = (each for each in advance.progress if each.holds and self._reads(each.stream))
+                if not any(each.read_up_to_us is None for each in holding):
+                    stopped_us = None
+                elif stopped_us is None:
+                    stopped_us = self._time_of_last(document) or -FOREVER_US
+                held_us = min([*read_us, stopped_us or FOREVER_US])
             if advance.calls and not ids.isdisjoint(advance.stream_sets or ids):
                 fired_us = max(fired_us, advance.time_us - 1)
-        return min(*times_us, held_us) - microseconds(settings.joins.lateness), held_us, fired_us
+        return min(*times_us, held_us) - microseconds(self.broker.settings.joins.lateness), held_us, fired_us
+
+    def _time_of_last(self, number: int) -> int | None:
+        """The timestamp of the joins' last document up to a number, or its arrival if that is earlier."""
+        with self._store.reading() as connection:
+            last = history.previous_document(connection, self._streams, number + 1)
+            documents = [document for _, document in history.documents_in(connection, [last])]
+        arrivals_us = (to_microseconds(document.arrival) for document in documents if document.arrival)
+        return min([*stated_times(self.broker.settings, documents).values(), *arrivals_us], default=None)
 
     def _reads(self, stream: str | None) -> bool:
         return stream is None or self._streams is None or stream in self._streams
