@@ -220,19 +220,22 @@ def test_the_days_of_booking_decide_whether_an_invoice_is_returned(site):
         return entry(details, more=f"<BookgDt><Dt>2026-05-{day:02}</Dt></BookgDt>", **options)
 
     def paid(day, number):
-        return booked(day, transaction(number, end_to_end=f"id of {number}"))
+        return booked(day, transaction(number, end_to_end=f"id{number[2:]}"))
 
     def back(day, text="RETOUR", **options):
         details = transaction(text, more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>", end_to_end=options.pop("id", "?"))
         return booked(day, details, direction="CRDT", **options)
 
     messages = {
-        "only its id": ([paid(1, "R-0")], [back(2, id="id of R-0")]),
-        "its id with another amount": ([paid(1, "R-1")], [back(2, id="id of R-1", amount="7.00")]),
+        "only its id": ([paid(1, "R-0")], [back(2, id="id0")]),
+        "its id with another amount": ([paid(1, "R-1")], [back(2, id="id1", amount="7.00")]),
         "the return comes first": ([back(2, "R-2")], [paid(1, "R-2")]),
         "the payment is reported again": ([paid(1, "R-3")], [back(2, "R-3")], [paid(1, "R-3")]),
         "the return is reported again": ([paid(1, "R-4")], [back(2, "R-4"), paid(2, "R-4")], [back(2, "R-4")]),
-        "one of two payments": ([paid(1, "R-5"), paid(2, "R-5")], [back(3, "R-5", id="id of R-5")]),
+        "one of two payments": ([paid(1, "R-5"), paid(2, "R-5")], [back(3, "R-5", id="id5")]),
+        "an unseen payment came back": ([back(2, "R-6")], [paid(3, "R-6")]),
+        "an old payment of a standing order": ([paid(1, "R-7")], [back(29, id="id7")]),
+        "a return before the payment": ([back(1, id="id8")], [paid(2, "R-8")]),
     }
     user = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
     Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()

@@ -1,14 +1,16 @@
 """Finds the paid invoices whose payments have come back.
 
 Banks report one booking in several messages, and these arrive in any order. So the days of booking are counted: an
-invoice is returned if it has returns on at least as many days as it has full payments. A return belongs to an invoice
-if it names the invoice, or if it repeats the payer's id and an amount of one of the invoice's payments.
+invoice is returned if it has returns on at least as many days as it has full payments, and no payment after its
+last return. A return belongs to an invoice if it names the invoice, or if it soon repeats the payer's id and an amount
+of one of the invoice's payments.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
+from datetime import date
 from xml.etree.ElementTree import fromstring
 
 from sardonyx.service.accounts.reply_search import Allowance, ReplySearch
@@ -16,6 +18,13 @@ from sardonyx.service.accounts.rules import Rule
 from sardonyx.store.records import StoredDocument
 
 __all__ = ["returned_invoices"]
+
+_Day = tuple[int, int]
+"""The ordinal of a day of booking and 0, or without such a day, 0 and the number of the bank message."""
+_Key = tuple[str, float]
+"""The payer's id of a transaction, and one of its amounts."""
+_RETURN_DAYS = 10
+"""Banks return a payment within about a week. A later return with its id may belong to another payment."""
 
 
 def returned_invoices(
@@ -26,24 +35,37 @@ def returned_invoices(
     `search` is that of the rule's subscription, and `paid` has the time of each invoice. It blocks.
     """
     results, is_complete = search.results(_queries(rule), paid, allowance)
-    days: dict[tuple[str, int], set[str]] = defaultdict(set)
-    invoices_of: dict[tuple[str, float], set[int]] = defaultdict(set)
-    returns: list[tuple[str, list[tuple[str, float]]]] = []
+    days: dict[tuple[str, int], set[_Day]] = defaultdict(set)
+    payments: dict[_Key, list[tuple[_Day, int]]] = defaultdict(list)
+    returns: list[tuple[_Day, list[_Key]]] = []
     for query, invoice, message, result in results:
         booking = fromstring(result).attrib  # noqa: S314  the query has built this element
-        day = booking["day"] or f"message {message}"
+        day = _day(booking["day"], message)
         keys = [(booking["id"], float(amount)) for amount in booking["amounts"].split() if booking["id"]]
         if invoice is None:
             returns.append((day, keys))
             continue
         days[query, invoice].add(day)
         for key in keys if query == "payments" else ():
-            invoices_of[key].add(invoice)
+            payments[key].append((day, invoice))
     for day, keys in returns:
-        for invoice in set[int]().union(*(invoices_of.get(key, ()) for key in keys)):
-            days["returns", invoice].add(day)
+        earlier = [payment for key in keys for payment in payments.get(key, ()) if payment[0] <= day]
+        for paid_on, invoice in earlier:  # a standing order repeats its id and amount, so only the latest counts
+            if paid_on == max(earlier)[0] and day[0] - paid_on[0] <= _RETURN_DAYS:
+                days["returns", invoice].add(day)
     numbers = (invoice.number for invoice in paid)
-    return {n for n in numbers if len(days["returns", n]) >= max(len(days["payments", n]), 1)}, is_complete
+    return {n for n in numbers if _is_returned(days["payments", n], days["returns", n])}, is_complete
+
+
+def _day(text: str, message: int) -> _Day:
+    try:
+        return date.fromisoformat(text).toordinal(), 0
+    except ValueError:
+        return 0, message
+
+
+def _is_returned(payments: set[_Day], returns: set[_Day]) -> bool:
+    return bool(returns) and len(returns) >= len(payments) and all(day <= max(returns) for day in payments)
 
 
 def _queries(rule: Rule) -> dict[str, str]:
