@@ -1,9 +1,14 @@
 """The properties of time hold for the service, with a simulated clock, sources and tenants."""
 
+from dataclasses import replace
+
 import pytest
 
+from sardonyx.service.joins.engines import replay
 from tests.simulation.cases import check_mixes, check_switch, check_together, each_switch, mix
-from tests.support.simulator.disturbances import DISTURBANCES
+from tests.support.simulator import scenario
+from tests.support.simulator.checking import check
+from tests.support.simulator.disturbances import DISTURBANCES, Outage, Rebuild, Retry
 from tests.support.simulator.runners.service import ServiceRunner
 
 SMALL, SEED = 30, 6
@@ -31,6 +36,22 @@ def test_a_stream_with_a_slow_clock_keeps_no_quiet_period_of_other_streams():
 
 def test_an_edit_keeps_the_deadlines_that_a_source_without_progress_has_held():
     check_together(ServiceRunner(), mix(30, last="rebuilds"), 30)
+
+
+@pytest.mark.parametrize("known_advances", [100, 2])
+def test_an_edit_keeps_the_invoices_that_wait_for_a_bank_which_has_always_failed(known_advances, monkeypatch):
+    monkeypatch.setattr(replay, "_RECENT_ADVANCES", known_advances)
+    monkeypatch.setattr(replay, "_RELEASE_US", 0)  # advances are logged with the time of the machine
+    made = scenario.generate(SEED, {"business_dates"}, 10)
+    invoices = [event for event in made.world.events if event.stream == "invoices"]
+    invoices.append(
+        replace(invoices[-1], id="later", second=90, written=90, xml=invoices[-1].xml.replace("<id>", "<id>9"))
+    )
+    unpaid = tuple(query for query in made.world.queries if query.id == "invoice-unpaid")
+    # The retry only lets the run outlast the wait that follows the outage.
+    disturbances = Outage("bank", 0, 100), Rebuild(95, 96), Retry("bank", 150, 1)
+    world = replace(made.world, events=tuple(invoices), queries=unpaid)
+    check(replace(made, world=world, disturbances=disturbances), ServiceRunner(), shrinks=False)
 
 
 def test_business_dates_make_no_invoice_late():

@@ -119,11 +119,11 @@ def after(database: Database, number: int, document: int, tenants: Collection[st
         number = rows[-1].number
 
 
-def recent(database: Database, number: int, tenant: str) -> list[Logged]:
-    """A tenant's last hundred advances up to a number, oldest first."""
+def recent(database: Database, number: int, tenant: str, count: int) -> list[Logged]:
+    """A tenant's last `count` advances up to a number, oldest first."""
     asked = tables.join_advance.select().where(_advance.tenant == tenant, _advance.number <= number)
     with database.reading() as connection:
-        rows = connection.execute(asked.order_by(_advance.number.desc()).limit(100)).all()
+        rows = connection.execute(asked.order_by(_advance.number.desc()).limit(count)).all()
     return [Logged(row.number, row.document, _advance_of(row)) for row in reversed(rows)]
 
 

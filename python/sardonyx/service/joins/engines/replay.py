@@ -29,7 +29,7 @@ from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_
 from sardonyx.settings import microseconds
 from sardonyx.store import Store, join_advances, join_rebuilds
 from sardonyx.store.documents import runs
-from sardonyx.store.join_advances import Advance
+from sardonyx.store.join_advances import Advance, Logged
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading import history
 from sardonyx.store.service import join_queue
@@ -46,6 +46,7 @@ _SCANNED_NUMBERS = 2000
 """The range of document numbers that one statement searches."""
 _UNSETTLED = Settled(-FOREVER_US)
 _DAY_US = 86_400_000_000
+_RECENT_ADVANCES = 100
 _RELEASE_US = 60_000_000
 """For this long after a hold has ended, its deadlines may still be open."""
 _LOGGED_US = 29 * _DAY_US
@@ -216,32 +217,41 @@ class Replay:
     def _former_progress(self) -> tuple[int, int, int]:
         """`EditTimes.open_from_us`, the least progress of an input that was behind, and `EditTimes.fired_us`."""
         last_us = self._time_of_last(self._edit.document) or to_microseconds(datetime.now(UTC))
-        times_us, held_us, fired_us = [last_us], FOREVER_US, -FOREVER_US
-        ids = {each.stream_set_id for engine in self._engines for each in engine.stream_sets()}
+        times_us, ids = [last_us], {each.stream_set_id for engine in self._engines for each in engine.stream_sets()}
         for each in self.broker.joins.stream_sets():
             if each.stream_set_id in ids:
                 times_us += filter(None, (each.watermark_us, each.next_deadline_us))
-        recent = join_advances.recent(self._store, self._edit.advance, tenant_key(self._owner))
-        since_us = to_microseconds(recent[-1].advance.advanced_at) - _RELEASE_US if recent else 0
-        stopped_us = None  # where time has stood since an input that has read nothing began to hold it
-        for _, document, advance in recent:
-            inputs = [each[:2] for each in advance.progress or (advance.pause.read if advance.pause else ())]
-            read_us = [time_us for stream, time_us in inputs if time_us is not None and self._reads(stream)]
-            advanced_us = to_microseconds(advance.advanced_at)
-            if advanced_us > since_us:
-                times_us += read_us
-            if advance.progress is not None:
-                if advanced_us > max(since_us, last_us - _RELEASE_US):  # the previous report has held until then
-                    times_us.append(held_us)
-                holding = (each for each in advance.progress if each.holds and self._reads(each.stream))
-                if not any(each.read_up_to_us is None for each in holding):
-                    stopped_us = None
-                elif stopped_us is None:
-                    stopped_us = self._time_of_last(document) or -FOREVER_US
-                held_us = min([*read_us, stopped_us or FOREVER_US])
-            if advance.calls and not ids.isdisjoint(advance.stream_sets or ids):
-                fired_us = max(fired_us, advance.time_us - 1)
-        return min(*times_us, held_us) - microseconds(self.broker.settings.joins.lateness), held_us, fired_us
+        recent = join_advances.recent(self._store, self._edit.advance, tenant_key(self._owner), _RECENT_ADVANCES)
+        fired = (each.advance for each in recent if each.advance.calls)
+        fired_us = [advance.time_us - 1 for advance in fired if not ids.isdisjoint(advance.stream_sets or ids)]
+        progress = self._holds([(it, it.advance.progress) for it in recent if it.advance.progress is not None])
+        # Frontiers are reported so often that the beginning of a failure may not be among the recent advances.
+        before_us = to_microseconds(self._memory.now()) - _LOGGED_US if len(recent) == _RECENT_ADVANCES else None
+        frontiers = self._holds([(it, it.advance.pause.read) for it in recent if it.advance.pause], before_us)
+        since_us = max([last_us, *(to_microseconds(each.advance.advanced_at) for each in recent)]) - _RELEASE_US
+        times_us += (held_us for held_us, ended_us in (*progress, *frontiers) if ended_us > since_us)
+        open_from_us = min(times_us) - microseconds(self.broker.settings.joins.lateness)
+        return open_from_us, progress[-1][0] if progress else FOREVER_US, max(fired_us, default=-FOREVER_US)
+
+    def _holds(
+        self, reports: Sequence[tuple[Logged, Iterable[Any]]], before_us: int | None = None
+    ) -> list[tuple[int, int]]:
+        """For each report of inputs: the time at which these held the joins, and when the next report replaced it.
+
+        An input that has read nothing keeps the time where it stood, which for the first report is `before_us`.
+        """
+        held_us, stopped_us = list[int](), None
+        for logged, inputs in reports:
+            read_us = [time_us for stream, time_us, *_ in inputs if self._reads(stream)]
+            if None not in read_us:
+                stopped_us = None
+            elif stopped_us is None:
+                earlier_us = held_us[-1] if held_us else before_us or FOREVER_US
+                stopped_us = min(earlier_us, self._time_of_last(logged.document) or -FOREVER_US)
+            known_us = (time_us for time_us in (*read_us, stopped_us) if time_us is not None)
+            held_us.append(min(known_us, default=FOREVER_US))
+        ended_us = [to_microseconds(logged.advance.advanced_at) for logged, _ in reports[1:]]
+        return list(zip(held_us, [*ended_us, FOREVER_US], strict=False))
 
     def _time_of_last(self, number: int) -> int | None:
         """The timestamp of the joins' last document up to a number, or its arrival if that is earlier."""
