@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx.service import Service
+from sardonyx.service.notices.remedies import SUSPENSION_REMEDY
 from sardonyx.service.operations.backup import restore
 from tests.console.forms import Form
 from tests.releases.archives import extract
@@ -21,6 +22,12 @@ from tests.support.databases import sql
 FIXTURES = Path(__file__).with_name("fixtures")
 FIXTURE = FIXTURES / "f61aa92" / "service"
 INVOICES = FIXTURES / "49b9b82" / "invoices"
+FORMER_REMEDY = "Once the cause is gone, register it again."
+REWORDED = {
+    "The service was down ": "The service was stopped, too busy or unable to write ",
+    FORMER_REMEDY: SUSPENSION_REMEDY,
+}
+"""The messages for people that releases worded otherwise. Stored messages keep their words."""
 
 
 def assert_continued(found, expected, is_restored, varying=("match_count",)):
@@ -40,7 +47,9 @@ def assert_continued(found, expected, is_restored, varying=("match_count",)):
         for old, new in zip(rows, found[name], strict=True):
             assert old.keys() <= new.keys(), name
             stable = {field: old[field] for field in old if not field.endswith("_at") and field not in varying}
-            assert _restricted(new, stable) == stable, name
+            if str(old.get("stream")).endswith(":notices") and new.get("size") != old.get("size"):
+                stable["size"] += len(SUSPENSION_REMEDY) - len(FORMER_REMEDY)
+            assert _reworded(_restricted(new, stable)) == _reworded(stable), name
 
 
 def move(writer, data, request):
@@ -49,6 +58,16 @@ def move(writer, data, request):
     patch = request.getfixturevalue("monkeypatch").setattr
     patch(writer, "settings_of", lambda *given: on_sqlite(*given).model_copy(update=store))
     restore(writer.settings_of(data), data / "sardonyx.db")
+
+
+def _reworded(value):
+    if isinstance(value, dict):
+        return {field: _reworded(inner) for field, inner in value.items()}
+    if isinstance(value, list):
+        return list(map(_reworded, value))
+    for old, new in REWORDED.items() if isinstance(value, str) else ():
+        value = value.replace(old, new)
+    return value
 
 
 def _restricted(new, old):
