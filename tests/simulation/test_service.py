@@ -54,6 +54,10 @@ def test_an_edit_keeps_the_invoices_that_wait_for_a_bank_which_has_always_failed
     check(replace(made, world=world, disturbances=disturbances), ServiceRunner(), shrinks=False)
 
 
+def test_the_wait_for_retries_does_not_fill_a_tight_state():
+    check_together(ServiceRunner(), mix(378, last="rebuilds"), 378)
+
+
 def test_business_dates_make_no_invoice_late():
     check_switch(ServiceRunner(), "business_dates", [0], size=10)
 

@@ -160,7 +160,7 @@ class Pacing:
         if not (timekeeper.is_started and self._settings.join_queue_bytes):
             return {}
         stream_sets = engine.stream_sets()
-        reports = (queued, timekeeper.backlog_progress(owner, arrivals), timekeeper.source_progress(owner, arrivals))
+        reports = (queued, timekeeper.backlog_progress(owner, arrivals), timekeeper.holds(owner, arrivals))
         holds_of = cache(lambda stream: [_hold_us(stream, stream_sets, report) for report in reports])
         waiting = {}
         for position, time_us in self._event_times(documents) if any(reports) else ():
@@ -222,7 +222,7 @@ class Pacing:
         elif size < thresholds.for_all:
             report = self._timekeeper.backlog_progress(owner, arrivals)
         else:
-            report = self._timekeeper.source_progress(owner, arrivals)
+            report = self._timekeeper.holds(owner, arrivals)
         first_us = {stream: summary.first_us for stream, summary in queue.items()}
         until_us = _with_blocked_streams(first_us, engine.stream_sets(), report)
         return {stream: time_us for stream, time_us in until_us.items() if first_us[stream] <= time_us}

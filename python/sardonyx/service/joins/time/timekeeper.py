@@ -320,6 +320,17 @@ class Timekeeper:
         """As `progress_for`, without the documents that wait in the store."""
         return self._report(self._inputs, owner, arrivals, until_us)
 
+    def holds(self, owner: str, arrivals: Arrivals) -> list[InputProgress]:
+        """As `source_progress`, with the waits for publishers' retries, during which the state grows too."""
+        report = self.source_progress(owner, arrivals)
+        if (engine := self._deadlines.engine(owner)) is None:
+            return report
+        for outage in self._awaited_retries(owner, engine):
+            waiting = {stream for found in engine.stream_sets() if found.has_absences for stream in found.streams}
+            streams, since_us = waiting if outage.stream is None else [outage.stream], self._read_before(outage, engine)
+            report = [*report, *(InputProgress(stream, since_us) for stream in streams)]
+        return report
+
     def backlog_progress(self, owner: str, arrivals: Arrivals) -> list[InputProgress]:
         """As `source_progress`, for the sources that read a backlog."""
         return self._report(self._backlogs, owner, arrivals, None)
