@@ -133,6 +133,8 @@ class _Run:
             assert not self._host.service.account(owner).register_many(each.subscription for each in edited).refused
 
     def _shorten(self, shortening):
+        """The kill follows at once, so no background job of this service may fire the overdue deadlines before it."""
+        self._host.service.stages.publishing.timekeeper.due = lambda *_: []
         for query in (each for each in self._scenario.world.queries if _SHORT_WINDOW in each.text):
             self._host.service.account(query.tenant).register(query.subscription)
         for _ in range(shortening.steps):
