@@ -126,12 +126,20 @@ def test_an_edit_after_downtime_keeps_the_deadlines_that_wait_for_retries(past):
 
 
 @pytest.mark.parametrize("has_crashed", [False, True])
-def test_a_request_that_has_waited_in_a_source_since_before_the_replay_is_reported_as_uncertain(rig, has_crashed):
+@pytest.mark.parametrize("is_replayed", [False, True])
+def test_a_request_that_has_waited_in_a_source_is_uncertain_if_older_than_the_replay(
+    rig, is_replayed, has_crashed, monkeypatch
+):
+    """The replay reaches back to the last document before the source failed."""
+    monkeypatch.setattr("sardonyx.service.joins.engines.replay._RELEASE_US", 0)  # advances have the machine's time
     start(rig, shop := Feed(rig, "shop"))
     rig.subscribe()
+    if not is_replayed:
+        shop.poll(order("early", 0), tick(499))
+        rig.idle(500, shop.poll)
     shop.is_up = False
     rig.idle(315, shop.poll)  # its hold ends
-    rig.publish(tick(0), tick(500))
+    rig.publish(*([tick(0)] if is_replayed else []), tick(500))
     rig.subscribe(within(61))
     if has_crashed:
         rig.crash()
@@ -139,8 +147,8 @@ def test_a_request_that_has_waited_in_a_source_since_before_the_replay_is_report
     shop.is_up = True
     shop.poll(order("late", 50), order("timely", 490))
     rig.idle(400, shop.poll)
-    marks = {each.document_id: each.details.uncertainty for each in rig.told()}
-    assert marks == {"olate": "before_start", "otimely": None}
+    marks = {each.document_id: each.details.uncertainty for each in rig.told() if each.document_id != "oearly"}
+    assert marks == {"olate": None if is_replayed else "before_start", "otimely": None}
 
 
 @for_both_owners

@@ -90,7 +90,7 @@ def test_undecided_subscriptions_are_retried(site):
         operator.publish("shop", name, f"<a>{name}</a>")
     tenant.ok("DELETE", "/v1/subscriptions/gone")
     oldest = {each["subscription_id"]: each["number"] for each in tenant.get("/v1/dead-letters")}
-    assert acme.get("/dead-letters?kind=dynamic_error").text.count(">Retry<") == 6
+    assert acme.get("/dead-letters?kind=dynamic_error").text.count(">Retry<") == 3  # none for the removed one
     for name, reason in (("sum", "The retry failed"), ("gone", "it has been removed")):
         response = acme.post(f"/dead-letters/{oldest[name]}", do="publish")
         assert (response.status_code, reason in response.text) == (422, True)

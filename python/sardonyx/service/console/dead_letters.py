@@ -48,7 +48,7 @@ class _Outcome:
 
 async def _retry_all(account: Account, letters: list[StoredLetter]) -> _Outcome:
     """Oldest first, so that notifications keep the order of their documents."""
-    outcome, waiting = _Outcome(), [each for each in letters if each.has_payload or each.can_retry]
+    outcome, waiting = _Outcome(), [each for each in letters if each.has_payload or each.is_undecided]
     while waiting:
         letter = waiting.pop()
         try:

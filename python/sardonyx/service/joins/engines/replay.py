@@ -227,7 +227,8 @@ class Replay:
         progress = self._holds([(it, it.advance.progress) for it in recent if it.advance.progress is not None])
         # Frontiers are reported so often that the beginning of a failure may not be among the recent advances.
         before_us = to_microseconds(self._memory.now()) - _LOGGED_US if len(recent) == _RECENT_ADVANCES else None
-        frontiers = self._holds([(it, it.advance.pause.read) for it in recent if it.advance.pause], before_us)
+        reports = [(it, it.advance.pause.read) for it in recent if it.advance.pause and self._has_absences]
+        frontiers = self._holds(reports, before_us)
         since_us = max([last_us, *(to_microseconds(each.advance.advanced_at) for each in recent)]) - _RELEASE_US
         times_us += (held_us for held_us, ended_us in (*progress, *frontiers) if ended_us > since_us)
         open_from_us = min(times_us) - microseconds(self.broker.settings.joins.lateness)
