@@ -50,8 +50,9 @@ def returned_invoices(
             payments[key].append((day, invoice))
     for day, keys in returns:
         earlier = [payment for key in keys for payment in payments.get(key, ()) if payment[0] <= day]
+        latest = max((paid_on for paid_on, _ in earlier), default=None)
         for paid_on, invoice in earlier:  # a standing order repeats its id and amount, so only the latest counts
-            if paid_on == max(earlier)[0] and day[0] - paid_on[0] <= _RETURN_DAYS:
+            if paid_on == latest and day[0] - paid_on[0] <= _RETURN_DAYS:
                 days["returns", invoice].add(day)
     numbers = (invoice.number for invoice in paid)
     return {n for n in numbers if _is_returned(days["payments", n], days["returns", n])}, is_complete
