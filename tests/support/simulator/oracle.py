@@ -85,14 +85,15 @@ class Oracle:
                 found.update(self._joined(registered, None) - self._joined(registered, -GRACE))
         return found
 
-    def starts_before_first_event(self, answer):
+    def starts_before_first_event(self, answer, added_events):
         """Whether the window of an absence reaches back beyond the first event that its join can have received."""
         subscription = next(
             each.subscription for each in self._definition.registered if each.subscription.id == answer.query
         )
         last, streams = subscription.query.operators[-1], stream_sets(subscription)[-1]
         is_direct = streams <= CLOCK_SKEW.keys()
-        first = min(each.second for each in self._world.events if each.stream in streams or not is_direct)
+        events = (*self._world.events, *added_events)
+        first = min(each.second for each in events if each.stream in streams or not is_direct)
         return answer.due * _US - last.window_us + (last.lower_us or 0) < first * _US
 
     def in_full(self):

@@ -110,6 +110,7 @@ def _admits_uncertainty(run):
     """Where the runner could know that a partner may be missing, it says so."""
     tied = set(map(run.shown, run.oracle.decided_by_ties())) if "marked_ties" in run.scenario.switches else ()
     excuses = Excuses(run.scenario, run.outcome, run.warnings)
+    added = list(run.runner.added_events(run.scenario))
     for each, answer in run.found:
         # A state that is nearly full forgets ties, and must then warn from which document on.
         is_unmarked_tie = not each.is_uncertain and answer in tied
@@ -117,7 +118,7 @@ def _admits_uncertainty(run):
             yield Violation("silent tie", str(answer))
         if not each.is_uncertain and answer not in run.expected and answer.query not in run.exact:
             yield Violation("certain past a failing input", str(answer))
-        if each.kind == "absence" and not each.uncertainty and run.oracle.starts_before_first_event(answer):
+        if each.kind == "absence" and not each.uncertainty and run.oracle.starts_before_first_event(answer, added):
             yield Violation("certain about the time before its join", str(answer))
     lost = run.expected - Counter(answer for _, answer in run.found)
     if any(answer.query not in run.exact for answer in lost):

@@ -26,6 +26,9 @@ class PrefilterRunner(Runner):
     def __init__(self, cluster):
         self._cluster = cluster
 
+    def added_events(self, scenario):
+        return records.bursts(scenario)
+
     def run(self, scenario):
         with tempfile.TemporaryDirectory() as folder:
             return asyncio.run(_Run(self._cluster, scenario, Path(folder)).play())

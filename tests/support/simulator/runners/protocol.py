@@ -23,5 +23,9 @@ class Runner(Protocol):
         """The nearest scenario that it can play, which the oracle gets too."""
         return scenario
 
+    def added_events(self, scenario):
+        """The events that it adds to those of the world. They match nothing, but a join may begin with one."""
+        return []
+
     def run(self, scenario):
         """Play a scenario from an empty state until every window has ended, and return the `Outcome`."""

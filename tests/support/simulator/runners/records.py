@@ -22,19 +22,26 @@ SENTINELS = (
 def appended(scenario):
     """All events in the order in which they are appended, up to the closing events.
 
-    A retry is a producer's, which appends a record again. A backlog is a burst of records that match nothing: a batch
-    takes the same share of each partition's offsets, so that partition falls behind in event time.
+    A retry is a producer's, which appends a record again.
     """
     world = scenario.world
     events, end = list(world.events), world.end + HORIZON
     retried = delivery.retried(scenario)
     events += [event for event in world.events if event.id in retried]
-    for backlog in scenario.all(Backlog):
-        stream = next(each.streams[0] for each in world.inputs if each.name == backlog.input)
-        second, name = backlog.start + CLOCK_SKEW[stream], f"{backlog.input}-{backlog.start}-{backlog.end}"
-        events += [Event(f"{name}-{n}", backlog.input, stream, second, backlog.start, "<a/>") for n in range(_BURST)]
+    events += bursts(scenario)
     events.append(Event("last", "shop", "shop", end - 10, end - 10, "<last><id/></last>"))
     return [*sorted(events, key=lambda event: event.written), *world.closing_events(end)]
+
+
+def bursts(scenario):
+    """A burst of records that match nothing for each backlog.
+
+    A batch takes the same share of each partition's offsets, so that partition falls behind in event time.
+    """
+    for backlog in scenario.all(Backlog):
+        stream = next(each.streams[0] for each in scenario.world.inputs if each.name == backlog.input)
+        second, name = backlog.start + CLOCK_SKEW[stream], f"{backlog.input}-{backlog.start}-{backlog.end}"
+        yield from (Event(f"{name}-{n}", backlog.input, stream, second, backlog.start, "<a/>") for n in range(_BURST))
 
 
 def phases(scenario):

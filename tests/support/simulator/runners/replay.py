@@ -27,6 +27,9 @@ class KafkaRunner(Runner):
     def __init__(self, cluster):
         self._cluster = cluster
 
+    def added_events(self, scenario):
+        return records.bursts(scenario)
+
     def run(self, scenario):
         with tempfile.TemporaryDirectory() as folder:
             return asyncio.run(self.replay(scenario, Path(folder)).play())

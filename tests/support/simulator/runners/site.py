@@ -34,6 +34,9 @@ class SiteRunner(Runner):
     def __init__(self, cluster):
         self._cluster = cluster
 
+    def added_events(self, scenario):
+        return records.bursts(scenario)
+
     def run(self, scenario):
         with tempfile.TemporaryDirectory() as folder:
             names = [each.name for each in scenario.world.inputs]

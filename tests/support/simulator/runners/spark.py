@@ -18,6 +18,9 @@ class SparkRunner(Runner):
     def __init__(self, cluster, joins_on):
         self.name, self._cluster = joins_on, cluster
 
+    def added_events(self, scenario):
+        return records.bursts(scenario)
+
     def run(self, scenario):
         topics, started = Topics(self._cluster, scenario), 0
         with tempfile.TemporaryDirectory() as name:
