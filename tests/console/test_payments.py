@@ -257,13 +257,19 @@ def test_the_reader_is_told_of_invoices_that_one_payment_would_settle(site, mail
         *({"number": "1002", "reference": "1002", "accounts": [account]} for account in ("XX11", "XX22")),
         *({"number": number, "reference": " ", "accounts": ["XX11"]} for number in ("1003", "1004")),
         {"number": "1005", "reference": "1005"},
+        *({"number": "1006", "accounts": accounts} for accounts in (["XX11"], [])),
+        *({"number": number, "reference": text} for number, text in (("1007", "RF1"), ("1008", "rf1"))),
+        {"number": "1009", "accounts": ["XX11"]},
+        {"number": "1010", "reference": "1009", "accounts": ["XX11"]},
+        {"number": "R-11", "reference": "r-11"},
     ]
+    shared = [f"Reference {key} is" for key in ("tenant 7", "1001", "1002", "1006", "rf1", "1009")]
     user = site.start(channels={"mail": {"url": mailbox.url()}}, broker={"joins": {"grace": 0}})
     form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
     form.save(address="ana@example.org", name="unpaid")
     user.publish_many("ubl", {str(at): invoice(**bill, syntax=syntax) for at, bill in enumerate(bills)})
-    until(lambda: all(any(key in mail.html for mail in mailbox.mails) for key in ("Tenant 7", "1001")))
-    assert len(user.told("unpaid~third-alert")) == 2
+    until(lambda: all(any(key in mail.html for mail in mailbox.mails) for key in shared))
+    assert len(user.told("unpaid~third-alert")) == len(shared)
     assert "Same Reference twice: check the payments by hand" in mailbox.mails[0].html
     user.ok("POST", "/pause-subscription/unpaid")
     assert [found["paused"] for found in user.get("/v1/subscriptions")] == [True] * 3

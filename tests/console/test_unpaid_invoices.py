@@ -1,5 +1,6 @@
 """The finished rule for unpaid invoices in a running service: from the upload to the mail, and through a year."""
 
+import re
 from datetime import timedelta
 
 import pytest
@@ -69,6 +70,7 @@ class Year:
     def __init__(self, site, clock, ledger):
         self.site, self.clock, self.ledger = site, clock, ledger
         self.window, self.read_until, self.arrivals, self.overdue = 30, -1, {}, set()
+        self.bills, self.last_uses, self.shared_numbers = {bill.name: bill for bill in ledger.bills}, {}, set()
 
     def start(self):
         streams = {name: {"profile": name, "clock": "arrival", "keep_days": None} for name in ("ubl", "camt")}
@@ -86,7 +88,15 @@ class Year:
             for stream, name, payload in self.ledger.documents.get(day, ()):
                 self.user.publish(stream, name, payload)
                 self.arrivals[name] = today
+                if stream == "ubl":
+                    self.note_number(self.bills[name].number.lower(), today)
         self.read_until = today
+
+    def note_number(self, number, today):
+        """A payment counts for one window before and after an invoice, so it reaches invoices two windows apart."""
+        if number in self.last_uses and today - self.last_uses[number] <= 2 * self.window + 1:
+            self.shared_numbers.add(number)
+        self.last_uses[number] = today
 
     def wait(self, today, hours):
         self.site.client.portal.call(self.clock.move, timedelta(hours=hours))
@@ -96,11 +106,14 @@ class Year:
             if not is_paid and today > self.arrivals.get(bill.name, today) + self.window:
                 self.overdue.add(bill.name)
 
-    def told(self, name):
+    def notifications(self, name):
         found, path = [], f"/v1/notifications?limit=1000&subscription_id={name}&after="
         while page := self.user.get(path + str(found[-1]["number"] if found else 0)):
             found += page
-        return sorted(notification["document_id"] for notification in found)
+        return found
+
+    def told(self, name):
+        return sorted(notification["document_id"] for notification in self.notifications(name))
 
 
 @pytest.mark.parametrize(("count", "days"), [(120, 90), pytest.param(5000, 365, marks=pytest.mark.soak)])
@@ -129,5 +142,6 @@ def test_the_alarms_of_a_year_are_those_of_the_bookkeeper(site, tmp_path, monkey
         assert count / 5 < len(year.overdue) < count / 2
         assert year.told("unpaid") == sorted(year.overdue)
         assert year.told("unpaid~second-alert") == sorted(ledger.returns)
-        assert year.told("unpaid~third-alert") == []
+        summaries = (notification["summary"] for notification in year.notifications("unpaid~third-alert"))
+        assert {re.search(r"Reference (.+) is \d", summary)[1] for summary in summaries} == year.shared_numbers
         assert year.user.get("/v1/dead-letters") == []

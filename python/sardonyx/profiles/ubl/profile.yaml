@@ -111,14 +111,15 @@ rule_fields:
     path: [/ubl:*/cac:OrderReference/cbc:ID, /rsm:*/*/*/ram:BuyerOrderReferencedDocument/ram:IssuerAssignedID]
   - label: Payment reference
     path: [/ubl:*/cac:PaymentMeans/cbc:PaymentID, /rsm:*/*/*/ram:PaymentReference]
+  # Different accounts do not make equal references safe, because a bank need not report the payee's account.
   - label: Reference
     path:
-      - /ubl:*/cac:PaymentMeans/cbc:PaymentID[normalize-space()][. != /*/cbc:ID]
-      - /rsm:*/*/*/ram:PaymentReference[normalize-space()][. != /*/rsm:ExchangedDocument/ram:ID]
-      - /ubl:*[not(cac:PaymentMeans/cac:PayeeFinancialAccount/cbc:ID)]/cbc:ID
-      - /rsm:*[not(*/*/*/ram:PayeePartyCreditorFinancialAccount/*)]/rsm:ExchangedDocument/ram:ID
+      - /ubl:*/cac:PaymentMeans/cbc:PaymentID[normalize-space()]
+      - /rsm:*/*/*/ram:PaymentReference[normalize-space()]
+      - /ubl:*/cbc:ID
+      - /rsm:*/rsm:ExchangedDocument/ram:ID
     repeats: true
-    caveat: Reference is a payment reference other than the number, or the number of an invoice without an account.
+    caveat: Reference is an invoice's number or its payment reference.
 
 # A credit note states a positive amount, so it must neither raise a total of invoices nor wait for a payment.
 types:

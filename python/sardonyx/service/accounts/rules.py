@@ -187,6 +187,12 @@ class Selection:
         tests = self.vocabulary.types[self.type].test if self.vocabulary and self.type else ()
         return "".join(f"[{test}]" for test in tests)
 
+    @property
+    def has_reference_key(self) -> bool:
+        """Whether its key is what payments name. A total ignores the case of such a key, as a payment does."""
+        payable = self.vocabulary.profile.payable if self.vocabulary else None
+        return payable is not None and self.key == NAMED + payable.ambiguous
+
     def named(self, path: str) -> NamedField | None:
         """The named field that a path stands for, if any."""
         return self.fields.get(path)
@@ -338,7 +344,8 @@ class Rule:
             reply, key = self.replies.noun, own.label(own.key)
             found.append(f"Any such {reply} answers every {own.noun} with that {key}; no amount or sender is compared.")
         elif own.named(own.key):
-            found.append(f"Each spelling of {own.label(own.key)} has its own total.")
+            case = ", but upper and lower case are alike" if own.has_reference_key else ""
+            found.append(f"Each spelling of {own.label(own.key)} has its own total{case}.")
         if self._finds_repeats:
             found.append(f"Each {own.label(own.key)} is reported once; a third copy within that time is not reported.")
         elif self.kind == "total" and self.has_names:
@@ -437,7 +444,8 @@ class Rule:
                 (self._block(own, request=own.key), link, self._block(self.replies, reply=self.replies.key))
             )
         summand = "" if self.aggregate == "count" else self.summand
-        group = f"GROUP{{{'normalize-space(key), ' if own.key else ''}{window}}}"
+        key = "lower-case(normalize-space(key))" if own.has_reference_key else "normalize-space(key)"
+        group = f"GROUP{{{key}, {window}}}" if own.key else f"GROUP{{{window}}}"
         having = f"HAVING {self.aggregate}({summand and 'value'}) {COMPARISONS[self.comparison]} {self.threshold}"
         return f"{self._block(own, key=own.key, value=summand)}\n{group} {having}"
 
