@@ -42,6 +42,10 @@ def instructed(amount, currency):
     return transaction("R-1", more=f"<AmtDtls><InstdAmt><Amt Ccy='{currency}'>{amount}</Amt></InstdAmt></AmtDtls>")
 
 
+def lines(*texts, indent=""):
+    return transaction(more=f"<RmtInf>{''.join(f'{indent}<Ustrd>{text}</Ustrd>' for text in texts)}</RmtInf>")
+
+
 def answers(rule, *documents):
     broker = Broker()
     broker.register("rule", rule.query, language=rule.language, namespaces=UBL.prefixes() | CAMT.prefixes())
@@ -56,6 +60,9 @@ PAID = {
     "the payment reference": entry(transaction("see rf47 1004")),
     "a structured reference": entry(transaction(structured="RF 471 004")),
     "an id without any text": entry(transaction(end_to_end="R-1")),
+    "a reference that is cut in two": entry(lines("Paper and envelopes, reference RF4", "71004, thank you")),
+    "a number in indented lines": entry(lines("Paper and envelopes, your invoice R-", "1", indent="\n  ")),
+    "a number that ends a full line": entry(lines("Paper and envelopes, invoice no R-1", "Thank you")),
     "several invoices": entry(transaction("R-2, R-1"), amount="100.01"),
     "one of a batch": entry(own_amount("5.00", "R-2"), own_amount("100"), amount="105"),
     "the same account": entry(transaction("R-1", account="xx12345600007890")),
@@ -71,6 +78,7 @@ PAID = {
 NOT_PAID = {
     "another number": entry(transaction("R-14")),
     "an id beside a text": entry(transaction("Rent", end_to_end="R-1")),
+    "short lines that would form the number": entry(lines("Shelf R", "-1 box")),
     "a part": entry(NAMED, amount="99.99"),
     "instalments": entry(NAMED, amount="50") * 2,
     "a part in a batch": entry(own_amount("5.00"), own_amount("100", "R-2"), amount="105"),

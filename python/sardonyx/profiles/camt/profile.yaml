@@ -122,6 +122,8 @@ payments:
   # Swiss banks put markers such as ?REJECT?0 among the remittance information.
   texts:
     - camt:RmtInf/camt:Ustrd
+    # Banks cut a text into lines of 27 characters or more, even inside a number, so such lines are also read as one.
+    - camt:RmtInf[camt:Ustrd[2]][string-length(camt:Ustrd[1]) >= 27][not(camt:Strd)]
     - camt:RmtInf/camt:Strd/camt:AddtlRmtInf[not(starts-with(., '?'))]
   # The payer chooses the id, so it may equal an invoice's number by chance. Some banks have the payer's text only
   # in their own description of the booking.
