@@ -65,7 +65,7 @@ class Payable(Settings, frozen=True):
     amount: str = Field(description="The label of the field with the amount due, which must have a `unit`.")
     accounts: XPaths = Field(min_length=1, description="The accounts to which it may be paid.")
     ambiguous: str = Field(
-        "", description="The label of the field with all references. Invoices that share one, in any case, are reported."
+        "", description="The label of the field with all references. Invoices that share one are reported."
     )
 
 
