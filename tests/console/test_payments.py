@@ -42,6 +42,10 @@ def instructed(amount, currency):
     return transaction("R-1", more=f"<AmtDtls><InstdAmt><Amt Ccy='{currency}'>{amount}</Amt></InstdAmt></AmtDtls>")
 
 
+def lines(*texts, indent=""):
+    return transaction(more=f"<RmtInf>{''.join(f'{indent}<Ustrd>{text}</Ustrd>' for text in texts)}</RmtInf>")
+
+
 def answers(rule, *documents):
     broker = Broker()
     broker.register("rule", rule.query, language=rule.language, namespaces=UBL.prefixes() | CAMT.prefixes())
@@ -56,6 +60,9 @@ PAID = {
     "the payment reference": entry(transaction("see rf47 1004")),
     "a structured reference": entry(transaction(structured="RF 471 004")),
     "an id without any text": entry(transaction(end_to_end="R-1")),
+    "a reference that is cut in two": entry(lines("Paper and envelopes, reference RF4", "71004, thank you")),
+    "a number in indented lines": entry(lines("Paper and envelopes, your invoice R-", "1", indent="\n  ")),
+    "a number that ends a full line": entry(lines("Paper and envelopes, invoice no R-1", "Thank you")),
     "several invoices": entry(transaction("R-2, R-1"), amount="100.01"),
     "one of a batch": entry(own_amount("5.00", "R-2"), own_amount("100"), amount="105"),
     "the same account": entry(transaction("R-1", account="xx12345600007890")),
@@ -71,6 +78,7 @@ PAID = {
 NOT_PAID = {
     "another number": entry(transaction("R-14")),
     "an id beside a text": entry(transaction("Rent", end_to_end="R-1")),
+    "short lines that would form the number": entry(lines("Shelf R", "-1 box")),
     "a part": entry(NAMED, amount="99.99"),
     "instalments": entry(NAMED, amount="50") * 2,
     "a part in a batch": entry(own_amount("5.00"), own_amount("100", "R-2"), amount="105"),
@@ -257,13 +265,19 @@ def test_the_reader_is_told_of_invoices_that_one_payment_would_settle(site, mail
         *({"number": "1002", "reference": "1002", "accounts": [account]} for account in ("XX11", "XX22")),
         *({"number": number, "reference": " ", "accounts": ["XX11"]} for number in ("1003", "1004")),
         {"number": "1005", "reference": "1005"},
+        *({"number": "1006", "accounts": accounts} for accounts in (["XX11"], [])),
+        *({"number": number, "reference": text} for number, text in (("1007", "RF1"), ("1008", "rf1"))),
+        {"number": "1009", "accounts": ["XX11"]},
+        {"number": "1010", "reference": "1009", "accounts": ["XX11"]},
+        {"number": "R-11", "reference": "r-11"},
     ]
+    shared = [f"Reference {key} is" for key in ("tenant 7", "1001", "1002", "1006", "rf1", "1009")]
     user = site.start(channels={"mail": {"url": mailbox.url()}}, broker={"joins": {"grace": 0}})
     form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
     form.save(address="ana@example.org", name="unpaid")
     user.publish_many("ubl", {str(at): invoice(**bill, syntax=syntax) for at, bill in enumerate(bills)})
-    until(lambda: all(any(key in mail.html for mail in mailbox.mails) for key in ("Tenant 7", "1001")))
-    assert len(user.told("unpaid~third-alert")) == 2
+    until(lambda: all(any(key in mail.html for mail in mailbox.mails) for key in shared))
+    assert len(user.told("unpaid~third-alert")) == len(shared)
     assert "Same Reference twice: check the payments by hand" in mailbox.mails[0].html
     user.ok("POST", "/pause-subscription/unpaid")
     assert [found["paused"] for found in user.get("/v1/subscriptions")] == [True] * 3
