@@ -1,6 +1,7 @@
 //! Builds the tree from events in document order.
 
 use std::hash::BuildHasher;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use foldhash::fast::RandomState;
@@ -205,33 +206,51 @@ impl TreeBuilder {
         self.document.nodes.len() + self.name_nodes
     }
 
+    /// The next child or attribute of the innermost open node.
     #[inline(always)]
-    fn push(&mut self, kind: NodeKind, name: u32, scope: u32, start: usize, end: usize, offset: usize) -> NodeId {
-        let id = self.document.nodes.len() as NodeId;
-        self.document.nodes.push(Node {
+    fn node(&self, kind: NodeKind, name: u32, value: Range<usize>, offset: usize) -> Node {
+        Node {
             parent: self.current,
-            last: id,
+            last: self.document.nodes.len() as NodeId,
             name,
-            start: start as u32,
-            end: end as u32,
+            start: value.start as u32,
+            end: value.end as u32,
             offset: offset as u32,
-            scope,
+            scope: self.scope,
             depth: (self.depth + 1) as u16,
             kind,
             is_id: false,
-        });
-        id
+        }
+    }
+
+    #[inline(always)]
+    fn push(&mut self, kind: NodeKind, name: u32, value: Range<usize>, offset: usize) -> NodeId {
+        let node = self.node(kind, name, value, offset);
+        self.document.nodes.push(node);
+        node.last
     }
 
     /// Opens an element; its attributes must follow at once.
     #[inline(always)]
     pub fn start_element(&mut self, name: u32, scope: u32, offset: usize) -> NodeId {
-        self.open_text = 0;
+        self.start_tag(0, name, scope, offset)
+    }
+
+    /// As [`Self::start_element`], and keeps the reader's number for the name as written. It lies in the node's `last`
+    /// until the element is closed, so the reader needs no stack.
+    #[inline(always)]
+    pub(super) fn start_tag(&mut self, tag: u32, name: u32, scope: u32, offset: usize) -> NodeId {
         let start = self.document.text.len();
-        let id = self.push(NodeKind::Element, name, scope, start, start, offset);
-        (self.current, self.scope) = (id, scope);
-        self.depth += 1;
-        id
+        let node = self.node(NodeKind::Element, name, start..start, offset);
+        self.document.nodes.push(Node { last: tag, scope, ..node });
+        (self.current, self.scope, self.depth, self.open_text) = (node.last, scope, self.depth + 1, 0);
+        node.last
+    }
+
+    /// The `tag` of the innermost open element, or 0 outside the document element.
+    #[inline(always)]
+    pub(super) fn open_tag(&self) -> u32 {
+        self.document.nodes[self.current as usize].last
     }
 
     /// Adds an attribute to the element just opened.
@@ -264,7 +283,7 @@ impl TreeBuilder {
     /// Adds an attribute whose value was appended from `start` on.
     #[inline(always)]
     pub(super) fn commit_attribute(&mut self, name: u32, start: usize, offset: usize) -> NodeId {
-        self.push(NodeKind::Attribute, name, self.scope, start, self.document.values.len(), offset)
+        self.push(NodeKind::Attribute, name, start..self.document.values.len(), offset)
     }
 
     /// Closes the innermost element.
@@ -306,15 +325,22 @@ impl TreeBuilder {
     #[inline(always)]
     pub(super) fn commit_text(&mut self, start: usize, offset: usize) {
         let end = self.document.text.len();
-        self.nested_text += ((end - start) * self.depth) as u64;
         if self.open_text > 0 {
             let last = self.document.nodes.len() - 1;
             self.document.nodes[last].end = end as u32;
             self.open_text += end - start;
+            self.nested_text += ((end - start) * self.depth) as u64;
         } else if end > start {
-            self.push(NodeKind::Text, 0, self.scope, start, end, offset);
-            self.open_text = end - start;
+            self.commit_text_node(start, end - start, offset);
         }
+    }
+
+    /// As [`Self::commit_text`], for `len` bytes, at least one, that do not follow other text.
+    #[inline(always)]
+    pub(super) fn commit_text_node(&mut self, start: usize, len: usize, offset: usize) {
+        self.nested_text += (len * self.depth) as u64;
+        self.open_text = len;
+        self.push(NodeKind::Text, 0, start..start + len, offset);
     }
 
     /// Adds a comment.
@@ -331,9 +357,7 @@ impl TreeBuilder {
         self.open_text = 0;
         let start = self.document.values.len();
         self.document.values.push_str(value);
-        let end = self.document.values.len();
-        let scope = self.scope();
-        self.push(kind, name, scope, start, end, offset);
+        self.push(kind, name, start..self.document.values.len(), offset);
     }
 
     /// Ends the document.

@@ -31,6 +31,8 @@ pub(super) fn usual(input: &[u8]) -> Option<usize> {
     {
         rest = after;
     }
+    rest =
+        rest.strip_prefix(b" standalone=\"yes\"").or_else(|| rest.strip_prefix(b" standalone=\"no\"")).unwrap_or(rest);
     let rest = rest.strip_prefix(b"?>").or_else(|| rest.strip_prefix(b" ?>"))?;
     Some(input.len() - rest.len())
 }

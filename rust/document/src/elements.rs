@@ -31,15 +31,13 @@ impl<'a> Reading<'a, '_> {
         if tag.len() == name.len() && self.attribute_dtd.is_none() {
             let scope = self.builder.scope();
             let name = self.element_name(raw, scope, offset)?;
-            self.builder.start_element(name, scope, offset);
+            self.builder.start_tag(raw, name, scope, offset);
         } else {
             self.scan_attributes(tag, name.len(), at + 1, offset)?;
             self.start_with_attributes(raw, offset)?;
         }
         if empty {
             self.builder.end_element();
-        } else {
-            self.scratch.open.push(raw);
         }
         Ok(())
     }
@@ -150,7 +148,7 @@ impl<'a> Reading<'a, '_> {
         }
 
         let name = self.element_name(raw, scope, offset)?;
-        self.builder.start_element(name, scope, offset);
+        self.builder.start_tag(raw, name, scope, offset);
         self.scratch.prefixed.clear();
         for attribute in &attributes {
             if self.names.role(attribute.name) == Role::Plain {
@@ -283,18 +281,16 @@ impl<'a> Reading<'a, '_> {
 
     /// An end tag; `found` is what stands between `</` and `>`, without white space at its end.
     pub(super) fn end(&mut self, found: &str, offset: usize) -> Result<(), DocumentError> {
-        let open = self.scratch.open.len() > self.frame.depth;
-        let Some(raw) = self.scratch.open.last().filter(|_| open) else {
+        if self.builder.depth() <= self.frame.depth {
             let name = &found[..name_bytes(found)];
             let message = match self.frame.entity {
                 None => format!("the end tag '</{name}>' has no start tag"),
                 Some((entity, _)) => format!("the end tag '</{name}>' has no start tag in the entity '&{entity};'"),
             };
             return Err(DocumentError::malformed(offset, message));
-        };
-        let expected = self.names.text(*raw);
+        }
+        let expected = self.names.text(self.builder.open_tag());
         if found == expected {
-            self.scratch.open.pop();
             self.builder.end_element();
             return Ok(());
         }

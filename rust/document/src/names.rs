@@ -45,13 +45,23 @@ pub(super) enum Link {
     Sibling,
 }
 
+/// The place of a name in a document, from which the name is predicted. It is an index into the cache's `slots`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Context(u32);
+
+impl Context {
+    /// The place after the name `before`, which lies directly in the element `outer`. Both are entries.
+    #[inline(always)]
+    pub(super) fn new(outer: u32, before: u32, link: Link) -> Context {
+        Context(outer.wrapping_mul(613).wrapping_add(before.wrapping_mul(3)).wrapping_add(link as u32))
+    }
+}
+
 /// A name in a tag.
 pub(super) struct Visit {
     /// Its number in the document.
     pub(super) number: u32,
     pub(super) has_prefix: bool,
-    /// The entry that is predicted to follow it in the tag.
-    pub(super) next_attribute: u32,
 }
 
 /// A number that holds in one scope of one document.
@@ -62,22 +72,15 @@ struct Stamped {
     value: u32,
 }
 
-/// The first bytes of an entry's name, and the length of all of it.
-#[derive(Debug, Default)]
-struct Head {
-    block: Block,
-    len: usize,
-}
-
 #[derive(Debug)]
 struct Entry {
+    /// The first bytes of the name.
+    head: Block,
     start: u32,
     len: u32,
     role: Role,
     /// Whether a JSON key that is spelled like this has this name.
     is_own_key: bool,
-    /// By link: the entry that followed last time.
-    next: [u16; 3],
     /// The entry of the prefix.
     prefix: u32,
     /// The last element that had this name as an attribute.
@@ -105,11 +108,7 @@ pub(super) const NO_PREFIX: u32 = 0;
 const NO_NAMESPACE: u32 = u32::MAX;
 const NO_BINDING: u32 = u32::MAX;
 
-const SLOTS: usize = 1 << 12;
-/// Entries that get a [`Head`]; later ones are compared like long names.
-const HEADS: usize = 1 << 12;
-/// A cache with more entries than heads starts afresh at this epoch, so that the names now in use get the heads.
-const CROWDED_EPOCHS: u32 = 1 << 10;
+const SLOTS: usize = 1 << 13;
 
 /// What an entry or a binding takes besides its text, and what the cache may keep beyond one document.
 const ITEM_BYTES: usize = 128;
@@ -120,10 +119,10 @@ const KEPT_BYTES: usize = 4 << 20;
 pub(super) struct NameCache {
     text: String,
     entries: Vec<Entry>,
-    heads: Vec<Head>,
     /// By entry: the namespace that it stands for as a prefix.
     prefixes: Vec<Stamped>,
-    /// A direct-mapped cache of `table` under a weak hash. A collision costs one lookup there.
+    /// Guesses of entries, by a [`Context`] or by a weak hash of the name. Each guess is compared with the input, so a
+    /// collision only costs time.
     slots: Box<[u16; SLOTS]>,
     table: HashTable<u32>,
     bindings: Vec<Binding>,
@@ -147,7 +146,8 @@ impl Entry {
     fn new(name: &str, start: u32, role: Role, prefix: u32) -> Entry {
         let (len, numbers) = (name.len() as u32, Default::default());
         let is_own_key = prefix == NO_PREFIX && is_own_name(name);
-        Entry { start, len, role, is_own_key, next: [0; 3], prefix, seen: 0, numbers, bindings: [NO_BINDING; 2] }
+        let head = std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0));
+        Entry { head, start, len, role, is_own_key, prefix, seen: 0, numbers, bindings: [NO_BINDING; 2] }
     }
 
     #[inline]
@@ -161,7 +161,6 @@ impl Default for NameCache {
         NameCache {
             text: String::new(),
             entries: vec![Entry::new("", 0, Role::Plain, NO_PREFIX)],
-            heads: vec![Head::default()],
             prefixes: vec![Stamped::default()],
             slots: Box::new([0; SLOTS]),
             table: HashTable::new(),
@@ -203,9 +202,8 @@ impl NameCache {
     /// Ends a document.
     #[inline]
     pub(super) fn finish(&mut self) {
-        let is_crowded = self.entries.len() > HEADS && self.epoch >= CROWDED_EPOCHS;
         // No document has enough tags to use up the rest of these counters.
-        if self.is_full() || is_crowded || self.epoch.max(self.element) > 1 << 28 {
+        if self.is_full() || self.epoch.max(self.element) > 1 << 28 {
             *self = NameCache::default();
         }
         self.forget_numbers();
@@ -223,16 +221,16 @@ impl NameCache {
         self.epoch += 1;
     }
 
-    /// The entry that followed another last time.
+    /// The entry that stood in this context last time.
     #[inline(always)]
-    pub(super) fn predict(&self, (before, link): (u32, Link)) -> u32 {
-        self.entries[before as usize].next[link as usize].into()
+    pub(super) fn predict(&self, context: Context) -> u32 {
+        self.slots[context.0 as usize % SLOTS].into()
     }
 
     /// Corrects a prediction.
     #[inline(always)]
-    pub(super) fn learn(&mut self, (before, link): (u32, Link), entry: u32) {
-        self.entries[before as usize].next[link as usize] = u16::try_from(entry).unwrap_or_default();
+    pub(super) fn learn(&mut self, context: Context, entry: u32) {
+        self.slots[context.0 as usize % SLOTS] = u16::try_from(entry).unwrap_or_default();
     }
 
     /// As [`Self::entry`], for `len` bytes of the input.
@@ -259,8 +257,8 @@ impl NameCache {
     /// The length of an entry's name, if its head holds all of it and a block starts with it.
     #[inline(always)]
     pub(super) fn starts(&self, simd: impl Simd, block: &Block, entry: u32) -> Option<usize> {
-        let head = self.heads.get(entry as usize)?;
-        (common_prefix(simd, &head.block, block) >= head.len).then_some(head.len)
+        let Entry { head, len, .. } = self.entries.get(entry as usize)?;
+        (common_prefix(simd, head, block) >= *len as usize).then_some(*len as usize)
     }
 
     /// The offset after an entry's name, if the input continues with it at `at`.
@@ -300,11 +298,6 @@ impl NameCache {
         self.entries.push(Entry::new(name, u32::try_from(self.text.len()).ok()?, role, prefix));
         self.text.push_str(name);
         self.longest = self.longest.max(name.len());
-        if self.heads.len() < HEADS {
-            let (mut block, kept) = ([0; LANES], name.len().min(LANES));
-            block[..kept].copy_from_slice(&name.as_bytes()[..kept]);
-            self.heads.push(Head { block, len: name.len() });
-        }
         self.prefixes.resize(self.prefixes.len().max(prefix as usize + 1), Stamped::default());
         self.bytes += ITEM_BYTES + name.len();
         self.table.insert_unique(hash, at, |at| self.hasher.hash_one(self.entries[*at as usize].text(&self.text)));
@@ -383,8 +376,7 @@ impl NameCache {
         {
             return None;
         }
-        let (has_prefix, next_attribute) = (entry.prefix != NO_PREFIX, entry.next[Link::Attribute as usize].into());
-        let stamped = entry.numbers[usage as usize];
+        let (has_prefix, stamped) = (entry.prefix != NO_PREFIX, entry.numbers[usage as usize]);
         let number = match self.valid(stamped, builder.scope()) {
             Some(number) => number,
             None => {
@@ -392,7 +384,7 @@ impl NameCache {
                 self.resolve(at, usage, builder.scope(), builder)?
             }
         };
-        Some(Visit { number, has_prefix, next_attribute })
+        Some(Visit { number, has_prefix })
     }
 
     #[inline(always)]
@@ -486,17 +478,6 @@ mod tests {
     use super::*;
     use crate::reader::{Reading, Scratch};
     use crate::{Backend, Limits};
-
-    #[test]
-    fn names_in_use_get_heads_after_a_document_of_many_names() {
-        let mut names = NameCache::default();
-        for number in 0..HEADS {
-            names.entry(&format!("n{number}"));
-        }
-        assert!(names.entry("a") >= Some(HEADS as u32));
-        (0..CROWDED_EPOCHS).for_each(|_| names.finish());
-        assert_eq!(names.entry("a"), Some(1));
-    }
 
     #[test]
     fn cancelled_elements_do_not_fill_the_cache_without_bound() {

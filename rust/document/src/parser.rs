@@ -173,7 +173,6 @@ impl Parser {
             None => TreeBuilder::new(source.len()),
         };
         let result = if !json::starts(source) {
-            self.scratch.open.clear();
             let dtd = OnceCell::new();
             let mut reading = Reading::new(source, &self.limits, &mut self.names, &mut self.scratch, &dtd, builder);
             match reading.read(self.backend) {

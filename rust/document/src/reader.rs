@@ -13,7 +13,7 @@ use super::limits::Limits;
 use super::markup::{check_comment, split_instruction};
 use super::names::NameCache;
 use super::scanner::Scan;
-use super::search::{Forbidden, Padded, Tail};
+use super::search::{Forbidden, Padded, Tail, unlikely};
 use super::simd::Backend;
 use super::tokens::{self, CDATA_END, NO_MARKUP, Token};
 
@@ -21,8 +21,6 @@ use super::tokens::{self, CDATA_END, NO_MARKUP, Token};
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     pub(super) attributes: Vec<RawAttribute>,
-    /// Open elements: their names as written.
-    pub(super) open: Vec<u32>,
     /// Names (in the document) of the prefixed attributes of one element.
     pub(super) prefixed: Vec<u32>,
     pub(super) value: String,
@@ -35,8 +33,9 @@ pub(super) struct Bounds {
     pub(super) name_bytes: usize,
     pub(super) text_bytes: usize,
     pub(super) nested_text_bytes: usize,
-    nodes: usize,
-    /// Whether the document may be large enough to reach a limit on text or values.
+    /// Up to this many nodes, the limit is too far away for the document's text nodes to reach it.
+    few_nodes: usize,
+    /// Whether the document may be large enough to reach a limit on text, values or nodes.
     pub(super) is_tight: bool,
 }
 
@@ -74,7 +73,6 @@ pub(super) struct Reading<'a, 'p> {
     pub(super) dtd: &'a OnceCell<Dtd>,
     /// The DTD, if it declares attributes.
     pub(super) attribute_dtd: Option<&'a Dtd>,
-    standalone: bool,
     pub(super) expansion: Expansion,
     pub(super) builder: TreeBuilder,
     /// Texts that the one being read was referred to from, the document first.
@@ -100,15 +98,15 @@ impl<'a, 'p> Reading<'a, 'p> {
         let Limits { attributes, name_bytes, text_bytes, nodes, .. } = *limits;
         let (depth, nested_text_bytes) = (limits.depth.min(u16::MAX as usize - 1), limits.nested_text_bytes());
         let is_tight = source.len() > text_bytes || source.len().saturating_mul(depth) > nested_text_bytes;
+        let few_nodes = nodes.saturating_sub(source.len());
         Reading {
             source,
             limits,
             names,
             scratch,
-            bounds: Bounds { depth, attributes, name_bytes, text_bytes, nested_text_bytes, nodes, is_tight },
+            bounds: Bounds { depth, attributes, name_bytes, text_bytes, nested_text_bytes, few_nodes, is_tight },
             dtd,
             attribute_dtd: None,
-            standalone: false,
             expansion: Expansion::new(limits, source.len()),
             builder,
             outer: Vec::new(),
@@ -166,8 +164,13 @@ impl<'a, 'p> Reading<'a, 'p> {
     }
 
     #[inline(always)]
-    pub(super) fn check_nodes(&self, offset: usize) -> Result<(), DocumentError> {
-        let (limit, given) = (self.bounds.nodes, self.builder.node_count());
+    pub(super) fn check_nodes(&mut self, offset: usize) -> Result<(), DocumentError> {
+        if self.builder.node_count() <= self.bounds.few_nodes {
+            return Ok(());
+        }
+        unlikely();
+        self.bounds.is_tight = true;
+        let (limit, given) = (self.limits.nodes, self.builder.node_count());
         if given > limit {
             return Err(DocumentError::limit(offset, "nodes", limit, given, "nodes and names of a document"));
         }
@@ -178,14 +181,15 @@ impl<'a, 'p> Reading<'a, 'p> {
         if self.root_seen {
             return Err(DocumentError::malformed(offset, NO_MARKUP));
         }
-        let (dtd, end) = dtd::parse(self.source, at, self.standalone, self.limits, &mut self.expansion)?;
+        let standalone = declaration::parse(self.source)?.standalone;
+        let (dtd, end) = dtd::parse(self.source, at, standalone, self.limits, &mut self.expansion)?;
         if self.dtd.set(dtd).is_err() {
             return Err(DocumentError::malformed(offset, "a second document type declaration found"));
         }
         self.attribute_dtd = self.dtd.get().filter(|dtd| dtd.has_attributes());
         self.expects_plain_tags = self.attribute_dtd.is_none();
-        // Entities and default attributes can make the text longer than the document.
-        self.bounds.is_tight = true;
+        // The entities and default attributes of an internal subset can make the text longer than the document.
+        self.bounds.is_tight |= self.source[at..end].contains('[');
         self.frame.at = end;
         Ok(())
     }
@@ -271,7 +275,7 @@ impl<'a, 'p> Reading<'a, 'p> {
         if rest.len() < text.len() {
             self.push_text(&text[..text.len() - rest.len()], offset)?;
         }
-        let frame = Frame { text: rest, at: 0, entity: Some((name, offset)), depth: self.scratch.open.len() };
+        let frame = Frame { text: rest, at: 0, entity: Some((name, offset)), depth: self.builder.depth() };
         self.outer.push(std::mem::replace(&mut self.frame, frame));
         Ok(())
     }
@@ -288,12 +292,8 @@ impl<'a, 'p> Reading<'a, 'p> {
 
     /// A processing instruction, or the XML declaration.
     fn instruction(&mut self, inside: &str, offset: usize) -> Result<(), DocumentError> {
-        if offset == 0 {
-            let declaration = declaration::parse(self.source)?;
-            if declaration.len > 0 {
-                self.standalone = declaration.standalone;
-                return Ok(());
-            }
+        if offset == 0 && declaration::parse(self.source)?.len > 0 {
+            return Ok(());
         }
         let (target, data) = split_instruction(inside).map_err(|message| DocumentError::malformed(offset, message))?;
         let target = self.name(target, offset)?;
@@ -324,8 +324,8 @@ impl<'a, 'p> Reading<'a, 'p> {
 
     /// Ends an entity, or the document: then true.
     fn leave(&mut self, offset: usize) -> Result<bool, DocumentError> {
-        if self.scratch.open.len() > self.frame.depth {
-            let name = self.scratch.open.last().map_or("", |raw| self.names.text(*raw));
+        if self.builder.depth() > self.frame.depth {
+            let name = self.names.text(self.builder.open_tag());
             let message = match self.frame.entity {
                 None => format!("the document ends inside the element '{name}', '</{name}>' expected"),
                 Some((entity, _)) => format!("the entity '&{entity};' ends inside the element '{name}'"),

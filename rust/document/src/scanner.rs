@@ -6,10 +6,10 @@
 use super::attributes::RawAttribute;
 use super::chars::{character_reference, is_space};
 use super::error::DocumentError;
-use super::names::{Link, NO_PREFIX, Role, Usage};
+use super::names::{Context, Link, NO_PREFIX, Role, Usage};
 use super::reader::Reading;
 use super::search::{Class, Padded, Window, block_in, unlikely};
-use super::simd::{Block, Kernel, Simd};
+use super::simd::{Block, Kernel, Simd, push_ascii};
 
 /// What ends a name in a well-formed tag. The name cache checks the characters before it.
 const NAME_END: Class<3> = Class { bytes: *b"=>/", through: b'&' };
@@ -38,41 +38,65 @@ impl Kernel for Scan<'_, '_, '_> {
 impl Reading<'_, '_> {
     #[inline(always)]
     fn scan(&mut self, simd: impl Simd, input: Padded<'_>) -> Result<(), DocumentError> {
-        let mut at = self.frame.at;
-        let mut before = (self.scratch.open.last().copied().unwrap_or(NO_PREFIX), Link::Child);
-        loop {
+        let (mut at, mut open) = (self.frame.at, self.builder.open_tag());
+        let mut context = Context::new(open, NO_PREFIX, Link::Sibling);
+        // The end of the characters from `at` on that are already appended to the text.
+        let mut copied = at;
+        'tokens: while let Some(end) = self.scan_text(simd, input, at, copied) {
+            self.check_nodes(at)?;
+            at = end;
             let mut window = input.window(at);
             if window[0] != b'<' {
-                let Some(end) = self.scan_text(simd, input, at) else { break };
-                self.check_nodes(at)?;
-                at = end;
+                break;
+            }
+            // Tags, and the short texts between them, which need no check of a limit.
+            loop {
+                let (tag, is_closed);
+                if window[1] >= b'A' {
+                    let Some(found) = self.scan_start_tag(simd, input, window, at, context)? else { break 'tokens };
+                    (tag, at, is_closed) = found;
+                } else {
+                    let Some(end) = self.scan_end_tag(simd, input, window, at, open) else { break 'tokens };
+                    (tag, at, is_closed) = (open, end, true);
+                }
+                copied = at;
+                if is_closed {
+                    self.builder.end_element();
+                    open = self.builder.open_tag();
+                    context = Context::new(open, tag, Link::Sibling);
+                    if open == NO_PREFIX {
+                        break;
+                    }
+                } else {
+                    (context, open) = (Context::new(open, tag, Link::Child), tag);
+                }
                 window = input.window(at);
                 if window[0] != b'<' {
-                    break;
+                    let (block, text) = (block_in(window, 0), self.builder.text_mut());
+                    let (start, len) = (text.len(), push_ascii(simd, text, block, TEXT_END.mask(simd, block)));
+                    if window[len] != b'<' || self.bounds.is_tight {
+                        copied += len;
+                        break;
+                    }
+                    self.builder.commit_text_node(start, len, at);
+                    at += len;
+                    window = input.window(at);
                 }
             }
-            let end = match window[1] {
-                b'/' => self.scan_end_tag(simd, input, window, at, &mut before),
-                ..b'A' => None,
-                _ => self.scan_start_tag(simd, input, window, at, &mut before)?,
-            };
-            let Some(end) = end else { break };
-            at = end;
         }
         self.frame.at = at;
         Ok(())
     }
 
-    /// Character data with its line ends, character references and predefined entities.
+    /// Any character data at `offset`, with its line ends, character references and predefined entities. The part before
+    /// `at` is already appended to the text.
     #[inline(always)]
-    fn scan_text(&mut self, simd: impl Simd, input: Padded<'_>, offset: usize) -> Option<usize> {
+    fn scan_text(&mut self, simd: impl Simd, input: Padded<'_>, offset: usize, mut at: usize) -> Option<usize> {
         if self.builder.depth() == 0 {
-            let end = skip_space(input, offset);
-            return (end > offset).then_some(end);
+            return Some(skip_space(input, offset));
         }
         let text = self.builder.text_mut();
-        let start = text.len();
-        let mut at = offset;
+        let start = text.len() - (at - offset);
         let is_well_formed = loop {
             let (stop, byte) = input.copy(simd, at, TEXT_END, text);
             at = stop;
@@ -87,7 +111,10 @@ impl Reading<'_, '_> {
                     }
                     continue;
                 }
-                [b'\r', b'\n', ..] => ('\n', 2),
+                [b'\r', b'\n', ..] => {
+                    at += 1;
+                    continue;
+                }
                 [b'\r', ..] => ('\n', 1),
                 block => match reference(block) {
                     Some(found) => found,
@@ -110,6 +137,7 @@ impl Reading<'_, '_> {
         None
     }
 
+    /// Reads the end tag of the name `raw`. The caller closes the element.
     #[inline(always)]
     fn scan_end_tag(
         &mut self,
@@ -117,9 +145,11 @@ impl Reading<'_, '_> {
         input: Padded<'_>,
         window: &Window,
         offset: usize,
-        before: &mut (u32, Link),
+        raw: u32,
     ) -> Option<usize> {
-        let raw = *self.scratch.open.last()?;
+        if window[1] != b'/' || raw == NO_PREFIX {
+            return None;
+        }
         let end = match self.names.starts(simd, block_in(window, 2), raw) {
             Some(len) if window[2 + len] == b'>' => offset + 2 + len,
             _ => {
@@ -127,12 +157,10 @@ impl Reading<'_, '_> {
                 self.names.expect(simd, input, offset + 2, raw).filter(|end| input.byte(*end) == b'>')?
             }
         };
-        self.scratch.open.pop();
-        self.builder.end_element();
-        *before = (raw, Link::Sibling);
         Some(end + 1)
     }
 
+    /// Opens an element. Returns the entry of its name, the offset after the tag, and whether the element is empty.
     #[inline(always)]
     fn scan_start_tag(
         &mut self,
@@ -140,18 +168,21 @@ impl Reading<'_, '_> {
         input: Padded<'_>,
         window: &Window,
         offset: usize,
-        before: &mut (u32, Link),
-    ) -> Result<Option<usize>, DocumentError> {
+        context: Context,
+    ) -> Result<Option<(u32, usize, bool)>, DocumentError> {
         let depth = self.builder.depth();
         if depth >= self.bounds.depth || (depth == 0 && self.root_seen) {
             return Ok(None);
         }
-        let predicted = self.names.predict(*before);
+        let predicted = self.names.predict(context);
         let (raw, at, byte) = match self.names.starts(simd, block_in(window, 1), predicted) {
-            Some(len) if matches!(window[1 + len], b' ' | b'>') => (predicted, offset + 1 + len, window[1 + len]),
+            Some(len) if matches!(window[1 + len], 0..=b' ' | b'/' | b'>') => {
+                (predicted, offset + 1 + len, window[1 + len])
+            }
             _ => {
+                unlikely();
                 let Some(found) = self.scan_name(simd, input, offset + 1) else { return Ok(None) };
-                self.names.learn(*before, found.0);
+                self.names.learn(context, found.0);
                 found
             }
         };
@@ -176,22 +207,15 @@ impl Reading<'_, '_> {
         };
         self.root_seen = true;
         self.check_nodes(offset)?;
-        if is_empty {
-            self.builder.end_element();
-            *before = (raw, Link::Sibling);
-        } else {
-            self.scratch.open.push(raw);
-            *before = (raw, Link::Child);
-        }
-        Ok(Some(end))
+        Ok(Some((raw, end, is_empty)))
     }
 
-    /// Opens an element in its parent's scope, and predicts its first attribute.
+    /// Opens an element in its parent's scope.
     #[inline(always)]
-    fn open_element(&mut self, raw: u32, offset: usize) -> Option<u32> {
+    fn open_element(&mut self, raw: u32, offset: usize) -> Option<()> {
         let name = self.names.visit(raw, Usage::Element, &mut self.builder)?;
-        self.builder.start_element(name.number, self.builder.scope(), offset);
-        Some(name.next_attribute)
+        self.builder.start_tag(raw, name.number, self.builder.scope(), offset);
+        Some(())
     }
 
     /// Builds an element while it reads the rest of the tag, and cancels it if the tag turns out not to be plain: if it
@@ -206,10 +230,10 @@ impl Reading<'_, '_> {
         at: usize,
     ) -> Option<(usize, bool)> {
         let (names, values) = (self.builder.names().len(), self.builder.content_bytes().1);
-        let predicted = self.open_element(raw, offset)?;
+        self.open_element(raw, offset)?;
         self.names.next_element();
         self.scratch.prefixed.clear();
-        if let Some((end, is_empty)) = self.scan_plain_attributes(simd, input, raw, predicted, at)
+        if let Some((end, is_empty)) = self.scan_plain_attributes(simd, input, raw, at)
             && (self.scratch.prefixed.len() < 2 || self.check_expanded(offset).is_ok())
             && (!self.bounds.is_tight || (end - at <= self.bounds.text_bytes && self.check_content(offset).is_ok()))
         {
@@ -228,11 +252,12 @@ impl Reading<'_, '_> {
         &mut self,
         simd: impl Simd,
         input: Padded<'_>,
-        mut last: u32,
-        mut predicted: u32,
+        element: u32,
         mut at: usize,
     ) -> Option<(usize, bool)> {
-        let mut allowed = self.bounds.attributes;
+        let (mut allowed, mut last) = (self.bounds.attributes, NO_PREFIX);
+        let context = |last| Context::new(element, last, Link::Attribute);
+        let mut predicted = self.names.predict(context(last));
         loop {
             let window = input.window(at);
             if window[0] > b' ' {
@@ -246,11 +271,13 @@ impl Reading<'_, '_> {
             let (raw, equals, quote) = match self.names.starts(simd, block_in(window, 1), predicted) {
                 Some(len) if window[1 + len] == b'=' => (predicted, at + len, window[2 + len]),
                 _ => {
+                    unlikely();
                     let (raw, equals, b'=') = self.scan_name(simd, input, at)? else { return None };
-                    self.names.learn((last, Link::Attribute), raw);
+                    self.names.learn(context(last), raw);
                     (raw, equals, input.byte(equals + 1))
                 }
             };
+            (last, predicted) = (raw, self.names.predict(context(raw)));
             if !matches!(quote, b'"' | b'\'') {
                 return None;
             }
@@ -259,13 +286,15 @@ impl Reading<'_, '_> {
                 self.scratch.prefixed.push(name.number);
             }
             let values = self.builder.values_mut();
-            let start = values.len();
-            let (end, byte) = input.copy(simd, equals + 2, VALUE_END, values);
-            if byte != quote {
-                return None;
+            let (start, window) = (values.len(), input.window(equals + 2));
+            let len = push_ascii(simd, values, block_in(window, 0), VALUE_END.mask(simd, block_in(window, 0)));
+            let mut end = equals + 2 + len;
+            if window[len] != quote {
+                unlikely();
+                (end, _) = Some(input.copy(simd, end, VALUE_END, values)).filter(|(_, byte)| *byte == quote)?;
             }
             self.builder.commit_attribute(name.number, start, at);
-            (last, predicted, at) = (raw, name.next_attribute, end + 1);
+            at = end + 1;
         }
     }
 

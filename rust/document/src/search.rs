@@ -1,6 +1,6 @@
 //! Vector searches for classes of bytes.
 
-use super::simd::{Block, Kernel, LANES, Simd, push_range};
+use super::simd::{Block, Kernel, LANES, Simd, push_until};
 
 /// What follows the text in its last blocks. It is in every [`Class`], so searches end without a length check, and it
 /// completes no token.
@@ -131,13 +131,17 @@ impl<'a> Padded<'a> {
         class: Class<N>,
         out: &mut String,
     ) -> (usize, u8) {
-        let block = self.block(at);
-        let lane = class.mask(simd, block).trailing_zeros() as usize;
-        if lane < LANES {
-            push_range(out, self.text, at..at + lane);
-            return (at + lane, block[lane]);
+        if let Some(found) = push_until(
+            out,
+            self.text,
+            at as u32,
+            #[inline(always)]
+            |block| class.mask(simd, block),
+        ) {
+            return found;
         }
-        let (end, byte) = self.find(simd, at + LANES, class);
+        unlikely();
+        let (end, byte) = self.find(simd, at, class);
         out.push_str(&self.text[at..end]);
         (end, byte)
     }

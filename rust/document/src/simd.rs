@@ -21,7 +21,7 @@ pub(super) trait Simd: Copy {
     fn min(self, a: Self::Vector, b: Self::Vector) -> Self::Vector;
     fn or(self, a: Self::Vector, b: Self::Vector) -> Self::Vector;
     fn xor(self, a: Self::Vector, b: Self::Vector) -> Self::Vector;
-    /// The result of a comparison as bits, the first lane lowest.
+    /// The highest bit of each lane, the first lane lowest.
     fn mask(self, compared: Self::Vector) -> u32;
 }
 
@@ -89,11 +89,63 @@ fn run_baseline<K: Kernel>(kernel: K, simd: impl Simd) -> K::Output {
     kernel.run(simd)
 }
 
+#[inline(always)]
+fn starts_character(byte: u8) -> bool {
+    byte as i8 >= -0x40
+}
+
+/// Appends the bytes of a block before the first that `stops` marks, and returns their number. Also stops before a byte
+/// outside ASCII, and appends nothing if `out` has no spare capacity for a block.
+#[inline(always)]
+pub(super) fn push_ascii(simd: impl Simd, out: &mut String, block: &Block, stops: u32) -> usize {
+    let (before, len) = (out.len(), (stops | simd.mask(simd.load(block))).trailing_zeros() as usize);
+    if before + LANES > out.capacity() {
+        super::search::unlikely();
+        return 0;
+    }
+    // SAFETY: the spare capacity holds a block. The bytes that are kept were just written, and are ASCII.
+    unsafe {
+        let bytes = out.as_mut_vec();
+        bytes.as_mut_ptr().add(before).cast::<Block>().write(*block);
+        bytes.set_len(before + len);
+    }
+    len
+}
+
+/// Appends `text` from `start` up to the first byte that `stops` marks in its block, and returns that byte with its
+/// offset. Each block is stored while it is searched. Returns `None` and appends nothing if a whole block does not fit
+/// into the text or into the capacity of `out`.
+#[inline(always)]
+pub(super) fn push_until(
+    out: &mut String,
+    text: &str,
+    start: u32,
+    stops: impl Fn(&Block) -> u32,
+) -> Option<(usize, u8)> {
+    let block_at = |at: usize| text.as_bytes().get(at..at + LANES).and_then(<[u8]>::first_chunk::<LANES>);
+    let (mut at, mut len) = (start as usize, out.len());
+    let mut block = block_at(at).filter(|block| starts_character(block[0]))?;
+    while len + LANES <= out.capacity() {
+        let mask = stops(block);
+        // SAFETY: the block goes into the spare capacity.
+        unsafe { out.as_mut_vec().as_mut_ptr().add(len).cast::<Block>().write(*block) };
+        if mask != 0 {
+            let lane = mask.trailing_zeros() as usize;
+            let byte = Some(block[lane]).filter(|byte| starts_character(*byte))?;
+            // SAFETY: the added bytes were just written, and lie between two character boundaries of a `str`.
+            unsafe { out.as_mut_vec().set_len(len + lane) };
+            return Some((at + lane, byte));
+        }
+        (at, len) = (at + LANES, len + LANES);
+        block = block_at(at)?;
+    }
+    None
+}
+
 /// `out.push_str(&text[range])`, with one fixed-size copy instead of a call to `memcpy` if the range is short.
 #[inline(always)]
 pub(super) fn push_range(out: &mut String, text: &str, range: Range<usize>) {
     let len = range.end.wrapping_sub(range.start);
-    let starts_character = |byte: u8| byte as i8 >= -0x40;
     if len < LANES
         && out.capacity() - out.len() >= LANES
         && let Some(block) = text.as_bytes().get(range.start..).and_then(<[u8]>::first_chunk::<LANES>)
@@ -243,6 +295,7 @@ mod arm {
         fn mask(self, [low, high]: Self::Vector) -> u32 {
             unsafe {
                 let bits = vreinterpretq_u8_u64(vdupq_n_u64(0x8040_2010_0804_0201));
+                let (low, high) = (vtstq_u8(low, vdupq_n_u8(0x80)), vtstq_u8(high, vdupq_n_u8(0x80)));
                 let pairs = vpaddq_u8(vandq_u8(low, bits), vandq_u8(high, bits));
                 let fours = vpaddq_u8(pairs, pairs);
                 vgetq_lane_u32::<0>(vreinterpretq_u32_u8(vpaddq_u8(fours, fours)))
@@ -266,6 +319,23 @@ mod tests {
                 assert_eq!(out, format!("x{expected}"));
             }
         }
+    }
+
+    #[test]
+    fn blocks_are_pushed_only_up_to_a_character_boundary() {
+        let text = format!("{}é<{}", "a".repeat(40), "b".repeat(40));
+        let until = |stop: u8| move |block: &Block| Scalar.mask(Scalar.equal(*block, [stop; LANES]));
+        for (start, stop, capacity, expected) in
+            [(0, b'<', 64, &text[..42]), (0, b'<', 63, ""), (41, b'<', 64, ""), (0, 0xA9, 64, ""), (0, b'?', 256, "")]
+        {
+            let mut out = String::with_capacity(capacity);
+            assert_eq!(push_until(&mut out, &text, start, until(stop)).is_none(), expected.is_empty());
+            assert_eq!(out, expected);
+        }
+        let mut out = String::with_capacity(LANES);
+        let block = text.as_bytes()[37..].first_chunk().expect("long enough");
+        assert_eq!([(); 2].map(|()| push_ascii(Scalar, &mut out, block, 0)), [3, 0]);
+        assert_eq!(out, "aaa");
     }
 
     #[test]

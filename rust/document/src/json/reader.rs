@@ -9,7 +9,7 @@ use super::super::chars::{is_char, is_space};
 use super::super::error::{DocumentError, DocumentErrorKind};
 use super::super::expansion::Expansion;
 use super::super::limits::Limits;
-use super::super::names::{Link, NO_PREFIX, NameCache, Usage};
+use super::super::names::{Context, Link, NO_PREFIX, NameCache, Usage};
 use super::super::search::{Class, Padded, Tail, block_in};
 use super::super::simd::{Backend, Kernel, Simd, push_range};
 use super::super::tree::{Document, XML_SCOPE};
@@ -222,8 +222,8 @@ impl Reading<'_> {
             return Err(self.unexpected("a key in double quotes"));
         }
         self.check_nodes()?;
-        let (start, link) = (self.at + 1, (self.last_key, Link::Sibling));
-        let (window, guess) = (self.input.window(start), self.names.predict(link));
+        let (start, context) = (self.at + 1, Context::new(NO_PREFIX, self.last_key, Link::Sibling));
+        let (window, guess) = (self.input.window(start), self.names.predict(context));
         if let Some(len) = self.names.starts(simd, block_in(window, 0), guess)
             && window.get(len..len + 2) == Some(b"\":")
             && let Some(name) = self.own_name(guess)
@@ -237,7 +237,7 @@ impl Reading<'_> {
             && let Some(entry) = self.names.find(simd, self.input, start, end - start)
             && let Some(name) = self.own_name(entry)
         {
-            self.names.learn(link, entry);
+            self.names.learn(context, entry);
             self.at = end + 1;
             name
         } else {

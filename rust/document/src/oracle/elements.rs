@@ -49,7 +49,7 @@ impl<'a> Reading<'a> {
         if empty {
             self.builder.end_element();
         } else {
-            self.scratch.open.push(raw);
+            self.open.push(raw);
         }
         Ok(())
     }
@@ -282,8 +282,8 @@ impl<'a> Reading<'a> {
 
     /// An end tag; `found` is what stands between `</` and `>`, without white space at its end.
     pub(super) fn end(&mut self, found: &str, offset: usize) -> Result<(), DocumentError> {
-        let open = self.scratch.open.len() > self.frame.depth;
-        let Some(raw) = self.scratch.open.last().filter(|_| open) else {
+        let open = self.open.len() > self.frame.depth;
+        let Some(raw) = self.open.last().filter(|_| open) else {
             let name = &found[..name_bytes(found)];
             let message = match self.frame.entity {
                 None => format!("the end tag '</{name}>' has no start tag"),
@@ -293,7 +293,7 @@ impl<'a> Reading<'a> {
         };
         let expected = self.names.text(*raw);
         if found == expected {
-            self.scratch.open.pop();
+            self.open.pop();
             self.builder.end_element();
             return Ok(());
         }

@@ -92,6 +92,8 @@ pub(super) struct Reading<'a> {
     outer: Vec<Frame<'a>>,
     pub(super) frame: Frame<'a>,
     pub(super) root_seen: bool,
+    /// The entries of the names of the open elements.
+    pub(super) open: Vec<u32>,
 }
 
 impl<'a> Reading<'a> {
@@ -116,6 +118,7 @@ impl<'a> Reading<'a> {
             outer: Vec::new(),
             frame: Frame::new(source, None, 0),
             root_seen: false,
+            open: Vec::new(),
         })
     }
 
@@ -296,7 +299,7 @@ impl<'a> Reading<'a> {
         if rest.len() < text.len() {
             self.push_text(&text[..text.len() - rest.len()], offset)?;
         }
-        let frame = Frame::new(rest, Some((name, offset)), self.scratch.open.len());
+        let frame = Frame::new(rest, Some((name, offset)), self.open.len());
         self.outer.push(std::mem::replace(&mut self.frame, frame));
         Ok(())
     }
@@ -341,8 +344,8 @@ impl<'a> Reading<'a> {
 
     /// Ends an entity, or the document: then true.
     fn leave(&mut self, offset: usize) -> Result<bool, DocumentError> {
-        if self.scratch.open.len() > self.frame.depth {
-            let name = self.scratch.open.last().map_or("", |raw| self.names.text(*raw));
+        if self.open.len() > self.frame.depth {
+            let name = self.open.last().map_or("", |raw| self.names.text(*raw));
             let message = match self.frame.entity {
                 None => format!("the document ends inside the element '{name}', '</{name}>' expected"),
                 Some((entity, _)) => format!("the entity '&{entity};' ends inside the element '{name}'"),
