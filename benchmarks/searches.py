@@ -33,6 +33,9 @@ def _groups(words: Sequence[str], chance: random.Random) -> str:
 FORMS: dict[str, Callable[[Sequence[str], random.Random], str]] = {
     _PLAIN: lambda words, chance: " ".join(chance.sample(words, 2)),
     _GROUPS: _groups,
+    "common words with exclusions": lambda words, chance: "({} OR {}) -{} -{}".format(
+        *chance.sample(words[:100], 2), *chance.sample(words, 2)
+    ),
 }
 """A search, from the vocabulary and a source of chance."""
 

@@ -65,6 +65,22 @@ def test_searches_of_any_structure_are_decided_without_reading_a_text_again() ->
     assert broker.stats()["verified_rows"] == 0
 
 
+def test_common_words_with_rare_exclusions_are_decided_by_their_hits() -> None:
+    """The items matter only for the few searches whose excluded word occurs somewhere in the document."""
+    chance = random.Random(1)
+    searches = [(chance.sample(range(60), 2), chance.sample(range(60, 5_000), 2)) for _ in range(3_000)]
+    items = [{chance.randrange(60), chance.randrange(60, 5_000)} for _ in range(40)]
+    form = "//item[sx:search(title, '(w{} OR w{}) -w{} -w{}')]"
+    broker = limited([form.format(*wanted, *excluded) for wanted, excluded in searches], 10_000)
+    found = broker.match("<r>{}</r>".format("".join("<item><title>w{} w{}</title></item>".format(*i) for i in items)))
+    assert sorted(map(int, found)) == [
+        number
+        for number, (wanted, excluded) in enumerate(searches)
+        if any(item.isdisjoint(excluded) and not item.isdisjoint(wanted) for item in items)
+    ]
+    assert (broker.stats()["verified_rows"], broker.stats()["columnar_rows"]) == (0, 0)
+
+
 def test_columns_judge_many_rows_that_are_found_in_the_same_records() -> None:
     form = "//i[(k = 'a' or k = 'b') and (p - {0}) * (p - {0}) < 0.01]"
     broker = limited([form.format(number / 2) for number in range(2_000)], 400_000)

@@ -217,7 +217,8 @@ impl SegmentBuilder {
     }
 
     /// Whether one value for each alternative of `access` selects a large share of many rows. The rows are sorted by
-    /// the first alternative only, so each would be a separate candidate.
+    /// the first alternative only, so each would be a separate candidate. That is still cheaper than a scan which searches
+    /// a text again.
     fn selects_many_scattered_rows(&self, access: &[&Atom], rows: &[u32]) -> bool {
         let alternatives = || {
             access.iter().flat_map(|atom| atom.test.alternatives().map(move |test| Atom { test, ..(*atom).clone() }))
@@ -229,6 +230,7 @@ impl SegmentBuilder {
             share_of_constant(self.distinct(&atom, &sample), sample.len())
         };
         rows.len() >= MANY_ROWS
+            && !access.iter().any(|atom| is_search(atom))
             && alternatives().nth(1).is_some()
             && alternatives().take(SHARE_SAMPLE.1).map(share).sum::<f64>() * SCANNED_DIVISOR >= 1.0
     }

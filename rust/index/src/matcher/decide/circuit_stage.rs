@@ -7,28 +7,31 @@
 //! Costs are in *units* of the document's [budget](crate::budget), and an *allowance* is the most units that one row
 //! may spend. A circuit counts its work in smaller *steps*, of which [`STEPS_PER_UNIT`] make a unit.
 
-use super::circuits::{CircuitRow, ROOT_GATE, STEPS_PER_UNIT, may_hold};
+use super::circuits::{CircuitRow, STEPS_PER_UNIT};
+use super::hit_verdicts::{HitVerdicts, RowBlock};
 use super::{Decider, DeciderBuffers};
+use crate::matcher::bit_set::set_bits;
 use crate::matcher::columnar::ColumnarEvaluator;
 use crate::matcher::results::append;
 use crate::matcher::structural::hit_nodes::DocumentHits;
 use crate::segment::Signature;
 use crate::segment::predicates::Posting;
 use crate::segment::predicates::circuits::{GateKind, StoredCircuit};
+use smallvec::SmallVec;
 use std::ops::Range;
 
 /// The estimated columnar cost for each gate and branch node, in units of the budget, if the circuit has a `contains`
 /// test.
-const SEARCH_GATE_COST: u64 = 64;
+const SEARCH_GATE_COST: u64 = 256;
 /// The same estimate for a circuit without a `contains` test.
 const COMPARE_GATE_COST: u64 = 4;
 /// This many rows add one unit to the columnar cost at each branch node.
 const ROWS_PER_UNIT: u64 = 8;
 /// A lower bound on the cost of running a circuit for one row.
-const MIN_ROW_COST: u64 = 4;
-/// The usual cost of a row that passes the test of its hit bits, so that its circuit reads the nodes of the hits.
+const MIN_ROW_COST: u64 = 1;
+/// The usual cost of a row that its hit bits leave undecided, so that its circuit reads the nodes of the hits.
 const SURVIVOR_COST: u64 = 16;
-/// One in this many candidates is sampled to estimate how many pass that test.
+/// One in this many candidates is sampled to estimate how many such rows there are.
 const SAMPLE_STRIDE: usize = 256;
 /// Testing a hit bit costs much less than a step.
 const BIT_TESTS_PER_STEP: u64 = 8;
@@ -52,13 +55,18 @@ struct CircuitGroup<'g, 'a> {
     count: u64,
     /// The estimated cost of columnar evaluation, or `None` if that cannot take these rows.
     column_cost: Option<u64>,
-    /// This group's range in the list of rows that passed [`may_hold`].
+    /// This group's range in the list of rows that the hit bits leave undecided.
     survivors: Range<usize>,
 }
 
 impl<'a> CircuitGroup<'_, 'a> {
     fn operands(&self, row: u32) -> &'a [Posting] {
         self.circuit.operands(row - self.signature.rows.start)
+    }
+
+    /// The candidates, counted from the signature's first row.
+    fn offsets(&self) -> impl Iterator<Item = u32> {
+        self.runs.iter().flat_map(|(_, rows)| rows.clone()).map(|row| row - self.signature.rows.start)
     }
 
     /// The postings of the circuit's branches, which are the same for all rows.
@@ -143,15 +151,19 @@ impl<'a> Decider<'a> {
         }
     }
 
-    /// Estimates the cost of the circuits of the rows that pass [`may_hold`]. Returns 0 for few candidates.
-    fn survivor_cost(&self, group: &CircuitGroup<'_, 'a>) -> u64 {
-        let sample = group.runs.iter().flat_map(|(_, rows)| rows.clone()).step_by(SAMPLE_STRIDE).skip(1);
-        let survives = |row: &u32| may_hold(group.circuit.gates, ROOT_GATE, group.operands(*row), &self.walker.hit);
-        SURVIVOR_COST * (SAMPLE_STRIDE * sample.filter(survives).count()) as u64
+    fn hit_verdicts(&self, group: &CircuitGroup<'_, 'a>, rows: &[u32]) -> HitVerdicts {
+        RowBlock { circuit: group.circuit, rows, hit: &self.walker.hit, are_hits_certain: self.all_values_known }
+            .verdicts()
     }
 
-    /// Appends the rows that pass [`may_hold`] to `survivors`, and requests the hit nodes of their operands. Rows that
-    /// depend on an unknown computed value go to `remaining` instead.
+    /// Estimates the cost of the rows that the hit bits leave undecided. Returns 0 for few candidates.
+    fn survivor_cost(&self, group: &CircuitGroup<'_, 'a>) -> u64 {
+        let sample = group.offsets().step_by(SAMPLE_STRIDE).skip(1).map(|row| self.hit_verdicts(group, &[row]));
+        SURVIVOR_COST * (SAMPLE_STRIDE * sample.filter(|row| row.possible != row.somewhere).count()) as u64
+    }
+
+    /// Decides rows by their hit bits. Appends the others to `survivors`, and requests the hit nodes of their operands.
+    /// Rows that depend on an unknown computed value go to `remaining` instead.
     fn filter_by_hits(
         &mut self,
         group: &mut CircuitGroup<'_, 'a>,
@@ -159,15 +171,20 @@ impl<'a> Decider<'a> {
         remaining: &mut Vec<(u32, Range<u32>)>,
     ) {
         let (walker, gates, start) = (self.walker, group.circuit.gates, survivors.len());
-        for row in group.runs.iter().flat_map(|(_, rows)| rows.clone()) {
-            let operands = group.operands(row);
-            if !may_hold(gates, ROOT_GATE, operands, &walker.hit) {
-                self.decisions.rows.decided += 1;
-            } else if walker.computed_state.is_any_unknown(operands.iter()) {
-                remaining.push((group.signature.number, row..row + 1));
-            } else {
-                self.buffers.hit_lookup.request_all(operands.iter().copied());
-                survivors.push(row);
+        let offsets: SmallVec<[u32; RowBlock::ROWS]> = group.offsets().collect();
+        for block in offsets.chunks(RowBlock::ROWS) {
+            let HitVerdicts { possible, somewhere: satisfied, .. } = self.hit_verdicts(group, block);
+            let rows_of = |bits| set_bits(bits).map(|bit| group.signature.rows.start + block[bit as usize]);
+            rows_of(satisfied).for_each(|row| append(&mut self.decisions.satisfied, self.view.subscriptions_of(row)));
+            self.decisions.rows.decided += block.len() as u64;
+            for row in rows_of(possible & !satisfied) {
+                self.decisions.rows.decided -= 1;
+                if walker.computed_state.is_any_unknown(group.operands(row).iter()) {
+                    remaining.push((group.signature.number, row..row + 1));
+                } else {
+                    self.buffers.hit_lookup.request_all(group.operands(row).iter().copied());
+                    survivors.push(row);
+                }
             }
         }
         self.budget.charge(group.count * gates.len() as u64 / (BIT_TESTS_PER_STEP * STEPS_PER_UNIT));

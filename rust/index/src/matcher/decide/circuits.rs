@@ -1,6 +1,6 @@
 //! Decides one candidate by its [circuit](crate::pattern::Circuit), from the nodes at which its postings were hit.
 //!
-//! There are three stages. [`may_hold`] rejects most rows from the hit bits alone. For the other rows, the gates that
+//! Most rows are decided before, by their hit bits (`hit_verdicts.rs`). For the other rows, the gates that
 //! can still hold are bound to the nodes of their postings. The circuit is then evaluated top-down. A branch is not
 //! tried at all its nodes, but only at the ancestors of its *seeds*, the hits of its rarest required child. A keyword
 //! search thus visits only the elements that contain a word of its rarest group.
@@ -30,30 +30,13 @@ const EVERYWHERE: u32 = u32::MAX;
 
 /// The children of the gate `at`. `end` returns the [`Gate::end`] of a gate.
 #[inline]
-fn children(at: usize, end: impl Fn(usize) -> u32) -> impl Iterator<Item = usize> {
+pub(super) fn children(at: usize, end: impl Fn(usize) -> u32) -> impl Iterator<Item = usize> {
     let (mut next, last) = (at + 1, end(at) as usize);
     std::iter::from_fn(move || {
         let child = (next < last).then_some(next)?;
         next = end(child) as usize;
         Some(child)
     })
-}
-
-/// Whether the hit bits allow the gate `at` to hold at some node. Only a false result is definite.
-pub(super) fn may_hold(gates: &[Gate], at: usize, operands: &[Posting], hit: &BitSet) -> bool {
-    let is_hit = |gate: Gate| hit.contains(operands[gate.argument as usize]);
-    // Most children are leaves, which are tested without a recursive call.
-    let child_may_hold = |child: usize| match gates[child].kind() {
-        GateKind::Leaf => is_hit(gates[child]),
-        _ => may_hold(gates, child, operands, hit),
-    };
-    match gates[at].kind() {
-        GateKind::All => children(at, |at| gates[at].end).all(child_may_hold),
-        GateKind::Any => children(at, |at| gates[at].end).any(child_may_hold),
-        GateKind::Leaf => is_hit(gates[at]),
-        GateKind::Branch => is_hit(gates[at]) && child_may_hold(at + 1),
-        GateKind::Not | GateKind::Evaluated => true,
-    }
 }
 
 /// A gate, bound to one row and one document.

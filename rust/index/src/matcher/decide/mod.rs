@@ -22,6 +22,7 @@
 
 mod circuit_stage;
 mod circuits;
+mod hit_verdicts;
 mod quick_stage;
 mod run_order;
 

@@ -108,6 +108,12 @@ impl<'a> StoredCircuit<'a> {
         &self.operands[row_offset as usize * self.operands_per_row..][..self.operands_per_row]
     }
 
+    /// The operand of a leaf or branch for one row.
+    #[inline]
+    pub(crate) fn operand(&self, row_offset: u32, gate: Gate) -> Posting {
+        self.operands[row_offset as usize * self.operands_per_row + gate.argument as usize]
+    }
+
     /// Whether any gate needs the evaluator.
     pub(crate) fn evaluates(&self) -> bool {
         self.gates.iter().any(|gate| gate.kind() == GateKind::Evaluated)
