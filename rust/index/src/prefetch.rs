@@ -10,15 +10,6 @@ pub(crate) fn prefetch<T>(items: &[T], at: usize) {
     }
 }
 
-/// Starts to load all cache lines of a value.
-#[inline(always)]
-pub(crate) fn prefetch_whole<T>(value: &T) {
-    const LINE_BYTES: usize = 64;
-    for line in 0..size_of::<T>().div_ceil(LINE_BYTES) {
-        prefetch_line(std::ptr::from_ref(value).cast::<i8>().wrapping_add(line * LINE_BYTES));
-    }
-}
-
 /// Starts to load the cache line at any address. Does nothing on CPUs other than x86-64 and AArch64.
 #[allow(clippy::not_unsafe_ptr_arg_deref)] // the address is never dereferenced
 #[inline(always)]

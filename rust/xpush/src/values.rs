@@ -197,7 +197,7 @@ impl ValueIndex {
             None => EMPTY,
             Some(patterns) => {
                 let mut found: Vec<State> = Vec::new();
-                patterns.scan(value.as_bytes(), strings, |constant, at_start| {
+                patterns.scan(value.as_bytes(), &strings, |constant, at_start| {
                     let first = self.pattern_tests.partition_point(|(string, ..)| *string < constant);
                     let own = self.pattern_tests[first..].iter().take_while(|(string, ..)| *string == constant);
                     found.extend(own.filter(|(_, start, _)| at_start || !start).map(|(_, _, state)| *state));

@@ -146,19 +146,19 @@ impl<T> PathCache<T> {
 
     /// Fills `elements` and `attributes` with the class of each of a document's names, indexed by name number.
     pub fn classify(&mut self, symbols: &DocumentSymbols, elements: &mut Vec<Class>, attributes: &mut Vec<Class>) {
-        elements.clear();
-        attributes.clear();
-        for (name, expanded) in symbols.expanded.iter().enumerate() {
+        elements.resize(symbols.expanded.len(), UNKNOWN);
+        attributes.resize(symbols.expanded.len(), UNKNOWN);
+        for ((name, expanded), (element, attribute)) in
+            symbols.expanded.iter().enumerate().zip(elements.iter_mut().zip(attributes))
+        {
             let others = symbols.others(name);
             let known = single_test_index(*expanded, others)
                 .and_then(|at| self.single_test_classes.get(at))
                 .filter(|known| **known != [UNKNOWN; 2]);
-            let [element, attribute] = match known {
+            [*element, *attribute] = match known {
                 Some(known) => *known,
                 None => self.intern_name_classes(*expanded, others),
             };
-            elements.push(element);
-            attributes.push(attribute);
         }
     }
 

@@ -195,16 +195,16 @@ impl DocumentSymbols {
         if names.len() > CACHED_NAMES {
             return self.fill(document, table);
         }
-        self.clear();
-        for (number, name) in names.iter().enumerate() {
-            if let Some(known) = cache.names.get(&name.address()) {
-                self.expanded.push(known.expanded);
-                known.others.iter().for_each(|symbol| self.others.push(*symbol));
-                self.ends.push(self.others.len() as u32);
-            } else {
-                self.extend(std::slice::from_ref(name), table);
-                cache.insert(name, self.expanded[number], self.others(number));
-            }
+        self.others.clear();
+        self.expanded.resize(names.len(), NO_SYMBOL);
+        self.ends.resize(names.len(), 0);
+        for (name, (expanded, end)) in names.iter().zip(self.expanded.iter_mut().zip(&mut self.ends)) {
+            let known = match cache.names.get(&name.address()) {
+                Some(known) => known,
+                None => cache.insert(name, table),
+            };
+            known.others.iter().for_each(|symbol| self.others.push(*symbol));
+            (*expanded, *end) = (known.expanded, self.others.len() as u32);
         }
     }
 
@@ -302,12 +302,15 @@ impl SymbolCache {
     }
 
     #[cold]
-    fn insert(&mut self, name: &Name, expanded: Symbol, others: &[Symbol]) {
+    fn insert(&mut self, name: &Name, table: &impl SymbolTable) -> &CachedName {
+        let mut found = DocumentSymbols::default();
+        found.extend(std::slice::from_ref(name), table);
+        let (expanded, others) = (found.expanded[0], found.others(0));
         if self.bytes > CACHE_BYTES {
             *self = SymbolCache::default();
         }
         self.bytes += CACHED_NAME_BYTES + name.prefix.len() + name.local.len() + name.uri.len() + size_of_val(others);
-        self.names.insert(name.address(), CachedName { _name: name.clone(), expanded, others: others.into() });
+        self.names.entry(name.address()).or_insert(CachedName { _name: name.clone(), expanded, others: others.into() })
     }
 }
 

@@ -8,7 +8,6 @@ use super::probes::StateSearchers;
 use super::text_blocks::PaddedText;
 use crate::matcher::bit_set::set_bits;
 use crate::paths::{Class, StateId};
-use crate::prefetch::prefetch;
 use sardonyx_document::{Document, NodeId, NodeKind};
 use sardonyx_query::eval::tree_axes::passes;
 use sardonyx_query::ir::cells::{Axis, Expr, Function, NONE, NodeTest, PathStart, Query};
@@ -21,8 +20,6 @@ use std::hint::select_unpredictable;
 /// paths.
 pub(super) const MAX_PATHS: usize = 63;
 const UNKNOWN: u64 = u64::MAX;
-/// The number of a path's look-ups that are prefetched while the search for the other paths continues.
-const PREFETCHED_LOOKUPS: usize = 4;
 
 /// Child and attribute steps from the context node.
 #[derive(Clone, Debug, PartialEq)]
@@ -202,17 +199,24 @@ pub(super) struct TextLookup {
 #[derive(Debug, Default)]
 pub(super) struct ChildTexts {
     paths: Vec<(ChildPath, Vec<TextLookup>)>,
-    /// For each name class, the paths whose first step accepts it, or [`UNKNOWN`] until first needed.
-    by_class: Vec<u64>,
-    /// The paths without steps. The next two sets hold the others, by the axis of their first step.
+    /// The first steps of all paths, then their second steps, and so on.
+    levels: Vec<Level>,
+    /// The paths without steps.
     self_paths: u64,
-    attribute_paths: u64,
-    child_paths: u64,
-    /// The paths that are finished at the first node that passes their only step.
-    single_step_paths: u64,
-    /// The bit set of the node kinds that any first step accepts.
-    kinds: u8,
+    single_node_paths: u64,
     paths_read_if_missing: u64,
+}
+
+/// The steps that the paths of a [`ChildTexts`] have at one position.
+#[derive(Debug, Default)]
+struct Level {
+    /// For each name class, the paths whose step accepts it, or [`UNKNOWN`] until first needed.
+    by_class: Vec<u64>,
+    /// The paths whose step is on the child axis.
+    child_paths: u64,
+    ending_paths: u64,
+    /// The bit set of the node kinds that any of the steps accepts.
+    kinds: u8,
 }
 
 /// A document with the automaton's input class for each of its names.
@@ -232,8 +236,6 @@ pub(super) struct ReachedNodes {
     found: u64,
     /// The paths that require a single node but select several.
     failed: u64,
-    /// The paths for which the search continues.
-    pending: u64,
     /// The number of visited nodes, to be charged to the budget.
     pub(super) visited: u64,
     /// The growth of `by_class`, to be charged to the path cache.
@@ -242,36 +244,7 @@ pub(super) struct ReachedNodes {
 
 impl Default for ReachedNodes {
     fn default() -> ReachedNodes {
-        ReachedNodes { nodes: [0; MAX_PATHS], found: 0, failed: 0, pending: 0, visited: 0, added_bytes: 0 }
-    }
-}
-
-impl ReachedNodes {
-    #[inline]
-    fn add(&mut self, number: u32, path: &ChildPath, node: NodeId) {
-        let bit = 1 << number;
-        let duplicate = self.found & bit;
-        self.nodes[number as usize] = node;
-        self.failed |= duplicate;
-        self.found |= bit;
-        self.pending &= !if path.requires_single_node { duplicate } else { bit };
-    }
-
-    /// Follows the steps of a path from index `step` on, depth-first and in document order.
-    fn descend(&mut self, tree: &ClassifiedDocument<'_>, number: u32, path: &ChildPath, step: usize, from: NodeId) {
-        let Some((axis, test)) = path.steps.get(step) else { return self.add(number, path, from) };
-        let (mut at, last) = (from + 1, tree.document.node(from).last);
-        while at <= last && self.pending >> number & 1 != 0 {
-            let node = tree.document.node(at);
-            if *axis == Axis::Attribute && node.kind != NodeKind::Attribute {
-                break;
-            }
-            self.visited += 1;
-            if passes(tree.symbols, node, *axis, *test) {
-                self.descend(tree, number, path, step + 1, at);
-            }
-            at = node.last + 1;
-        }
+        ReachedNodes { nodes: [0; MAX_PATHS], found: 0, failed: 0, visited: 0, added_bytes: 0 }
     }
 }
 
@@ -283,18 +256,18 @@ impl ChildTexts {
     /// Adds a look-up. All look-ups must be added before the first call of [`Self::reach`], which caches sets of paths.
     pub(super) fn add(&mut self, path: ChildPath, lookup: TextLookup) {
         let number = self.paths.iter().position(|(known, _)| *known == path).unwrap_or(self.paths.len());
-        match path.steps.first() {
-            None => self.self_paths |= 1 << number,
-            Some((Axis::Attribute, _)) => self.attribute_paths |= 1 << number,
-            Some(_) => self.child_paths |= 1 << number,
+        self.levels.resize_with(self.levels.len().max(path.steps.len()), Level::default);
+        for (at, (level, step)) in self.levels.iter_mut().zip(&path.steps).enumerate() {
+            level.child_paths |= u64::from(step.0 == Axis::Child) << number;
+            level.ending_paths |= u64::from(at + 1 == path.steps.len()) << number;
+            level.kinds |= match step {
+                (Axis::Attribute, _) => 1 << NodeKind::Attribute as u8,
+                (_, NodeTest::Text) => 1 << NodeKind::Text as u8,
+                _ => 1 << NodeKind::Element as u8,
+            };
         }
-        self.kinds |= match path.steps.first() {
-            None => 0,
-            Some((Axis::Attribute, _)) => 1 << NodeKind::Attribute as u8,
-            Some((_, NodeTest::Text)) => 1 << NodeKind::Text as u8,
-            Some(_) => 1 << NodeKind::Element as u8,
-        };
-        self.single_step_paths |= u64::from(path.steps.len() == 1 && !path.requires_single_node) << number;
+        self.self_paths |= u64::from(path.steps.is_empty()) << number;
+        self.single_node_paths |= u64::from(path.requires_single_node) << number;
         self.paths_read_if_missing |= u64::from(lookup.reads_missing) << number;
         if number == self.paths.len() {
             self.paths.push((path, Vec::new()));
@@ -308,57 +281,77 @@ impl ChildTexts {
         self.paths.iter().flat_map(|(_, lookups)| lookups)
     }
 
-    /// Finds the node of each path, in one pass over the attributes and children of `from`.
-    #[inline(never)]
+    /// Finds the node of each path, in one pass over the nodes below `from`.
+    #[inline]
     pub(super) fn reach(&mut self, tree: &ClassifiedDocument<'_>, from: NodeId, reached: &mut ReachedNodes) {
         (reached.found, reached.failed, reached.visited, reached.added_bytes) = (self.self_paths, 0, 0, 0);
         set_bits(self.self_paths).for_each(|number| reached.nodes[number as usize] = from);
+        self.descend(tree, from, 0, !(u64::MAX << self.paths.len() | self.self_paths), reached);
+    }
+
+    /// Follows the `pending` paths together from their step number `step` on, depth-first and in document order.
+    fn descend(
+        &mut self,
+        tree: &ClassifiedDocument<'_>,
+        from: NodeId,
+        step: usize,
+        mut pending: u64,
+        reached: &mut ReachedNodes,
+    ) {
+        let Some(&Level { child_paths, ending_paths, kinds, .. }) = self.levels.get(step) else { return };
         let nodes = &tree.document.nodes()[..=tree.document.node(from).last as usize];
-        let (mut at, mut visited, mut pending) = (from + 1, 0, self.attribute_paths | self.child_paths);
+        let mut at = from + 1;
         while pending != 0
             && let Some(node) = nodes.get(at as usize)
         {
-            pending &= select_unpredictable(node.kind == NodeKind::Attribute, u64::MAX, self.child_paths);
-            if self.kinds >> node.kind as u8 & 1 != 0 {
+            pending &= select_unpredictable(node.kind == NodeKind::Attribute, u64::MAX, child_paths);
+            if kinds >> node.kind as u8 & 1 != 0 {
                 let classes =
                     if node.kind == NodeKind::Element { tree.element_classes } else { tree.attribute_classes };
                 let class = classes[node.name as usize] as usize;
-                let started = match self.by_class.get(class) {
-                    Some(paths) if *paths != UNKNOWN => *paths,
-                    _ => self.classify(tree, class, at, &mut reached.added_bytes),
-                };
-                for number in set_bits(started & pending) {
-                    let (path, lookups) = &self.paths[number as usize];
-                    (0..PREFETCHED_LOOKUPS).for_each(|at| prefetch(lookups, at));
-                    reached.pending = pending;
-                    if self.single_step_paths >> number & 1 != 0 {
-                        reached.nodes[number as usize] = at;
-                        reached.found |= 1 << number;
-                        pending &= !(1 << number);
-                    } else {
-                        reached.descend(tree, number, path, 1, at);
-                        pending = reached.pending;
+                let accepted = pending
+                    & match self.levels[step].by_class.get(class) {
+                        Some(paths) if *paths != UNKNOWN => *paths,
+                        _ => self.classify(tree, step, class, at, &mut reached.added_bytes),
+                    };
+                if accepted != 0 {
+                    let ended = accepted & ending_paths;
+                    set_bits(ended).for_each(|number| reached.nodes[number as usize] = at);
+                    reached.failed |= reached.found & ended;
+                    reached.found |= ended;
+                    if accepted != ended {
+                        self.descend(tree, at, step + 1, accepted & !ended, reached);
                     }
+                    pending &= !(reached.found & !self.single_node_paths | reached.failed);
                 }
             }
-            visited += 1;
+            reached.visited += 1;
             at = node.last + 1;
         }
-        reached.visited += visited;
     }
 
-    /// Computes and caches the paths whose first step accepts `node`, and hence every node of its class.
+    /// Computes and caches the paths whose step number `step` accepts `node`, and hence every node of its class.
     #[cold]
-    fn classify(&mut self, tree: &ClassifiedDocument<'_>, class: usize, node: NodeId, added_bytes: &mut usize) -> u64 {
-        let begins = |path: &ChildPath| {
-            path.steps.first().is_some_and(|(axis, test)| passes(tree.symbols, tree.document.node(node), *axis, *test))
+    fn classify(
+        &mut self,
+        tree: &ClassifiedDocument<'_>,
+        step: usize,
+        class: usize,
+        node: NodeId,
+        added_bytes: &mut usize,
+    ) -> u64 {
+        let accepts = |path: &ChildPath| {
+            path.steps
+                .get(step)
+                .is_some_and(|(axis, test)| passes(tree.symbols, tree.document.node(node), *axis, *test))
         };
-        let paths = self.paths.iter().enumerate().map(|(number, (path, _))| u64::from(begins(path)) << number).sum();
-        if self.by_class.len() <= class {
-            *added_bytes += (class + 1 - self.by_class.len()) * size_of::<u64>();
-            self.by_class.resize(class + 1, UNKNOWN);
+        let paths = self.paths.iter().enumerate().map(|(number, (path, _))| u64::from(accepts(path)) << number).sum();
+        let by_class = &mut self.levels[step].by_class;
+        if by_class.len() <= class {
+            *added_bytes += (class + 1 - by_class.len()) * size_of::<u64>();
+            by_class.resize(class + 1, UNKNOWN);
         }
-        self.by_class[class] = paths;
+        by_class[class] = paths;
         paths
     }
 
@@ -370,9 +363,6 @@ impl ChildTexts {
         reached: &ReachedNodes,
         mut read: impl FnMut(&TextLookup, ChildText<'d>),
     ) {
-        for number in set_bits(reached.found) {
-            self.paths[number as usize].1.iter().for_each(|lookup| lookup.searches.prefetch());
-        }
         for number in set_bits((reached.found | self.paths_read_if_missing) & !reached.failed) {
             let is_found = reached.found >> number & 1 != 0;
             let node = is_found.then_some(reached.nodes[number as usize]);

@@ -23,7 +23,6 @@ use super::routing::SegmentTargets;
 use super::structural::hit_nodes::{HitNodes, NodeListId, PostingGroup};
 use crate::budget::Budget;
 use crate::paths::{Class, DEAD, Edge, PathCache, StateId, Trie, TrieNode};
-use crate::prefetch::prefetch_whole;
 use crate::segment::computed::ComputedValues;
 use crate::segment::predicates::{NO_POSTING, Posting, PredicateIndex, RangeList, Strings, SubstringIndex, flags};
 use crate::segment::{Segment, SegmentView};
@@ -282,11 +281,6 @@ impl Walker {
     fn visit<'a>(&mut self, index: &SegmentReader<'a>, count: usize, context: &mut ComputeContext<'a, '_>) {
         let document = context.document;
         for at in 0..count {
-            if let Some((next_state, _)) = self.visits[..count].get(at + 1) {
-                let next = &*self.paths.attached(*next_state);
-                prefetch_whole(&next.exists);
-                next.computed.as_deref().into_iter().for_each(prefetch_whole);
-            }
             let (state, node) = self.visits[at];
             let state_flags = self.enter_state(state, node);
             if state_flags & flags::PROBES != 0 {

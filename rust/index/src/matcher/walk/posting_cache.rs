@@ -21,10 +21,10 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::ops::Range;
 
-/// The subscriptions `first..end`, which a hit of `posting` satisfies without any test. `rows` counts their rows for
-/// the statistics.
+/// A part of the rows of `posting`. If `rows` is not 0, a hit satisfies the subscriptions `first..end` without any
+/// test, and `rows` counts their rows. Otherwise `first..end` are runs in the cache's `tests` and `candidates`.
 #[derive(Clone, Copy, Debug)]
-struct DirectMatch {
+struct PostingPart {
     posting: Posting,
     rows: u32,
     first: u32,
@@ -39,14 +39,6 @@ struct Representative {
     /// The segment's tombstone count at which all those subscriptions were found removed. Snapshots with at least as
     /// many tombstones need not search again.
     exhausted_at: u32,
-}
-
-/// A posting whose runs need tests. They are `first..end` in the cache's `tests` and `candidates`.
-#[derive(Clone, Copy, Debug)]
-struct CandidateRange {
-    posting: Posting,
-    first: u32,
-    end: u32,
 }
 
 /// The first test of a run, which reads three bits. It decides most runs, since most have one row with one
@@ -147,8 +139,7 @@ pub(crate) enum Shortcut {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CachedPostings {
     guards: Range<u32>,
-    direct: Range<u32>,
-    candidate_ranges: Range<u32>,
+    parts: Range<u32>,
     representatives: Range<u32>,
 }
 
@@ -156,7 +147,7 @@ pub(crate) struct CachedPostings {
 const MAX_FLAT_RUNS: usize = 64;
 
 /// The estimated size of an entry of `copied`, including the table's spare capacity.
-const COPIED_BYTES: usize = 2 * size_of::<(Posting, CandidateRange)>();
+const COPIED_BYTES: usize = 2 * size_of::<(Posting, Range<u32>)>();
 
 /// One walker's copies of the postings that its documents have hit.
 ///
@@ -165,15 +156,14 @@ const COPIED_BYTES: usize = 2 * size_of::<(Posting, CandidateRange)>();
 pub(crate) struct PostingCache {
     /// Postings that only need their hit bit set: those without runs and, when routing, those with representatives.
     guards: Vec<SparseWord>,
-    direct: Vec<DirectMatch>,
+    parts: Vec<PostingPart>,
     representatives: Vec<Representative>,
     /// Scratch space of [`Self::add`]: the routes that already have a representative.
     represented: BitSet,
     /// True when routing with a segment in which nothing reads the hit bits, so that `guards` can be skipped.
     is_unguarded: bool,
-    candidate_ranges: Vec<CandidateRange>,
-    /// The postings whose runs are already in `candidates`.
-    copied: HashMap<Posting, CandidateRange, FixedState>,
+    /// The `parts` of the postings whose runs are already in `candidates`.
+    copied: HashMap<Posting, Range<u32>, FixedState>,
     /// Parallel to `candidates`.
     tests: Vec<QuickTest>,
     candidates: Vec<CandidateRun>,
@@ -187,62 +177,61 @@ impl PostingCache {
         postings: impl IntoIterator<Item = Posting>,
         index: &SegmentReader<'_>,
     ) -> CachedPostings {
-        let SegmentReader { predicates, view, .. } = index;
-        let (guards, direct, candidate_ranges) =
-            (self.guards.len() as u32, self.direct.len() as u32, self.candidate_ranges.len() as u32);
+        let predicates = &index.predicates;
+        let (guards, parts) = (self.guards.len() as u32, self.parts.len() as u32);
         let representatives = self.representatives.len() as u32;
         self.is_unguarded = index.targets.is_some()
             && predicates.guards.is_empty()
             && predicates.guard_lists.is_empty()
             && index.segment.circuits().records.is_empty();
         for posting in postings {
-            let (numbers, runs) = (predicates.run_numbers(posting), predicates.runs(posting));
-            if runs.is_empty() {
-                SparseWord::append(&mut self.guards, guards as usize, posting);
-                continue;
-            }
-            if !runs.iter().all(RowRun::needs_no_test) {
-                let PostingCache { candidate_ranges, copied, tests, candidates, flat_runs, .. } = self;
-                candidate_ranges.push(*copied.entry(posting).or_insert_with(|| {
-                    let first = candidates.len() as u32;
-                    for (run, number) in runs.iter().zip(numbers) {
-                        let (test, pair) = QuickTest::new(run, predicates, view);
-                        let mut shortcut = pair.map_or(Shortcut::None, Shortcut::Pair);
-                        if test.branch_point == always_hit(predicates.posting_count())
-                            && runs.len() <= MAX_FLAT_RUNS
-                            && let Some(flat) = FlatRun::new(posting, run, index, never_hit(predicates.posting_count()))
-                        {
-                            shortcut = Shortcut::Flat(flat_runs.len() as u32);
-                            flat_runs.push(flat);
-                        }
-                        tests.push(test);
-                        candidates.push(CandidateRun { access: posting, run: number, shortcut });
-                    }
-                    CandidateRange { posting, first, end: candidates.len() as u32 }
-                }));
-                continue;
-            }
-            if index.targets.is_some() {
+            let runs = predicates.runs(posting);
+            if runs.is_empty() || index.targets.is_some() && runs.iter().all(RowRun::needs_no_test) {
                 SparseWord::append(&mut self.guards, guards as usize, posting);
                 self.add_representatives(runs, representatives as usize, index);
-                continue;
-            }
-            let begin = self.direct.len();
-            for run in runs {
-                let Range { start: first, end } = view.subscriptions_of_rows(run.rows());
-                let rows = run.rows().len() as u32;
-                match self.direct[begin..].last_mut() {
-                    Some(last) if last.end == first => (last.rows, last.end) = (last.rows + rows, end),
-                    _ => self.direct.push(DirectMatch { posting, rows, first, end }),
-                }
+            } else if let Some(copied) = self.copied.get(&posting) {
+                self.parts.extend_from_within(copied.start as usize..copied.end as usize);
+            } else {
+                self.add_parts(posting, index);
             }
         }
         self.represented.clear();
         CachedPostings {
             guards: guards..self.guards.len() as u32,
-            direct: direct..self.direct.len() as u32,
-            candidate_ranges: candidate_ranges..self.candidate_ranges.len() as u32,
+            parts: parts..self.parts.len() as u32,
             representatives: representatives..self.representatives.len() as u32,
+        }
+    }
+
+    /// Divides the runs of a posting into those that a hit satisfies, and candidates. Routing has only candidates here.
+    fn add_parts(&mut self, posting: Posting, index: &SegmentReader<'_>) {
+        let SegmentReader { predicates, view, .. } = index;
+        let (runs, begin, first) = (predicates.runs(posting), self.parts.len(), self.candidates.len() as u32);
+        for (run, number) in runs.iter().zip(predicates.run_numbers(posting)) {
+            if run.needs_no_test() && index.targets.is_none() {
+                let Range { start: first, end } = view.subscriptions_of_rows(run.rows());
+                let rows = run.rows().len() as u32;
+                match self.parts[begin..].last_mut() {
+                    Some(last) if last.end == first => (last.rows, last.end) = (last.rows + rows, end),
+                    _ => self.parts.push(PostingPart { posting, rows, first, end }),
+                }
+                continue;
+            }
+            let (test, pair) = QuickTest::new(run, predicates, view);
+            let mut shortcut = pair.map_or(Shortcut::None, Shortcut::Pair);
+            if test.branch_point == always_hit(predicates.posting_count())
+                && runs.len() <= MAX_FLAT_RUNS
+                && let Some(flat) = FlatRun::new(posting, run, index, never_hit(predicates.posting_count()))
+            {
+                shortcut = Shortcut::Flat(self.flat_runs.len() as u32);
+                self.flat_runs.push(flat);
+            }
+            self.tests.push(test);
+            self.candidates.push(CandidateRun { access: posting, run: number, shortcut });
+        }
+        if self.candidates.len() as u32 > first {
+            self.parts.push(PostingPart { posting, rows: 0, first, end: self.candidates.len() as u32 });
+            self.copied.insert(posting, begin as u32..self.parts.len() as u32);
         }
     }
 
@@ -306,8 +295,7 @@ impl PostingCache {
     #[inline]
     pub(crate) fn prefetch(&self, cached: &CachedPostings) {
         prefetch(&self.guards, cached.guards.start as usize);
-        prefetch(&self.direct, cached.direct.start as usize);
-        prefetch(&self.candidate_ranges, cached.candidate_ranges.start as usize);
+        prefetch(&self.parts, cached.parts.start as usize);
     }
 
     /// Sets the hit bits of the postings. Each posting that is hit for the first time adds its matches or candidates to
@@ -322,20 +310,20 @@ impl PostingCache {
         if !cached.representatives.is_empty() {
             found.represented.push(cached.clone());
         }
-        let mut tracker = FirstHitTracker { last: NO_POSTING, new: false };
-        for direct in &self.direct[cached.direct.start as usize..cached.direct.end as usize] {
-            if tracker.is_new(direct.posting, hit) {
-                found.rows += u64::from(direct.rows);
-                append(&mut found.satisfied, direct.first..direct.end);
+        // The parts of a posting are adjacent, and the first of them already sets its hit bit.
+        let mut new_posting = NO_POSTING;
+        for part in &self.parts[cached.parts.start as usize..cached.parts.end as usize] {
+            if part.posting != new_posting && !hit.insert(part.posting) {
+                continue;
             }
-        }
-        for range in
-            &self.candidate_ranges[cached.candidate_ranges.start as usize..cached.candidate_ranges.end as usize]
-        {
-            if hit.insert(range.posting) {
-                prefetch(&self.tests, range.first as usize);
-                prefetch(&self.candidates, range.first as usize);
-                append(&mut found.candidates, range.first..range.end);
+            new_posting = part.posting;
+            if part.rows > 0 {
+                found.rows += u64::from(part.rows);
+                append(&mut found.satisfied, part.first..part.end);
+            } else {
+                prefetch(&self.tests, part.first as usize);
+                prefetch(&self.candidates, part.first as usize);
+                append(&mut found.candidates, part.first..part.end);
             }
         }
     }
@@ -359,9 +347,8 @@ impl PostingCache {
     pub(crate) fn clear(&mut self) {
         self.flat_runs.clear();
         self.guards.clear();
-        self.direct.clear();
+        self.parts.clear();
         self.representatives.clear();
-        self.candidate_ranges.clear();
         self.copied.clear();
         self.tests.clear();
         self.candidates.clear();
@@ -369,9 +356,8 @@ impl PostingCache {
 
     pub(crate) fn memory_bytes(&self) -> usize {
         self.guards.len() * size_of::<SparseWord>()
-            + self.direct.len() * size_of::<DirectMatch>()
+            + self.parts.len() * size_of::<PostingPart>()
             + self.representatives.len() * size_of::<Representative>()
-            + self.candidate_ranges.len() * size_of::<CandidateRange>()
             + self.flat_runs.len() * size_of::<FlatRun>()
             + self.copied.len() * COPIED_BYTES
             + self.candidates.len() * (size_of::<QuickTest>() + size_of::<CandidateRun>())
@@ -408,21 +394,4 @@ fn satisfied_by<'a>(words: &'a [SparseWord], index: &'a SegmentReader<'_>) -> im
     let postings = words.iter().flat_map(|word| word.members());
     let runs = postings.flat_map(|posting| index.predicates.runs(posting));
     runs.flat_map(|run| index.view.subscriptions_of_rows(run.rows()))
-}
-
-/// Remembers whether the latest posting was new. One posting may have several consecutive [`DirectMatch`] entries, and
-/// the first of them already sets its hit bit.
-struct FirstHitTracker {
-    last: Posting,
-    new: bool,
-}
-
-impl FirstHitTracker {
-    #[inline]
-    fn is_new(&mut self, posting: Posting, hit: &mut BitSet) -> bool {
-        if posting != self.last {
-            *self = FirstHitTracker { last: posting, new: hit.insert(posting) };
-        }
-        self.new
-    }
 }

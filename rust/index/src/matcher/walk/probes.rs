@@ -10,8 +10,8 @@
 use super::posting_cache::CachedPostings;
 use super::{SegmentReader, Walker};
 use crate::matcher::structural::hit_nodes::{NodeListId, PostingGroup};
-use crate::paths::{StateId, TrieNode};
-use crate::prefetch::{prefetch, prefetch_line};
+use crate::paths::{DEAD, StateId, TrieNode};
+use crate::prefetch::prefetch;
 use crate::segment::predicates::{Posting, ProbeKind, SubstringIndex, SubstringSearcher, constant_key, flags};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -21,7 +21,8 @@ use smallvec::SmallVec;
 use std::ops::Range;
 use std::sync::Arc;
 
-const PROBE_BATCH: usize = 64;
+/// At most 256, since a position in the queue is a `u8`.
+const PROBE_BATCH: usize = 256;
 
 /// Bounds the queue of matched constants, since a batch of values may contain hundreds of thousands.
 const MAX_PENDING_MATCHES: usize = 256;
@@ -31,14 +32,6 @@ const MAX_PENDING_MATCHES: usize = 256;
 pub(crate) struct StateSearchers(SmallVec<[(ProbeKind, Arc<SubstringSearcher>); 1]>);
 
 impl StateSearchers {
-    /// Starts to load the first searcher.
-    #[inline]
-    pub(crate) fn prefetch(&self) {
-        if let Some((_, searcher)) = self.0.first() {
-            prefetch_line(Arc::as_ptr(searcher).cast());
-        }
-    }
-
     /// `nodes` are the state's trie nodes that have substring tests.
     pub(crate) fn new(index: &SegmentReader<'_>, nodes: &[TrieNode]) -> StateSearchers {
         if nodes.is_empty() {
@@ -65,12 +58,15 @@ pub(crate) struct Probe<'v> {
 /// A value that awaits the look-up among the string constants.
 #[derive(Debug)]
 struct QueuedString {
-    state: StateId,
-    node: NodeId,
     text: QueuedText,
+    /// The state and the node that receive the result.
+    reader: (StateId, NodeId),
+    /// Another receiver, whose state is [`DEAD`] if there is none. For example, `normalize-space(a)` is looked up for the
+    /// parent of `a`, and usually leaves the text unchanged.
+    second_reader: (StateId, NodeId),
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 enum QueuedText {
     /// The string-value of this node.
     Node(NodeId),
@@ -107,6 +103,8 @@ pub(crate) struct ValueCache {
     /// The queue of values that may equal a string constant, with their hashes.
     strings: Vec<(u64, QueuedString)>,
     computed_bytes: Vec<u8>,
+    /// Guesses where a node's value is in `strings`, by the low bits of its number.
+    positions: [[u8; 32]; 16],
 }
 
 #[inline]
@@ -133,13 +131,24 @@ impl ValueCache {
         if value.len() > index.view.longest_string() {
             return;
         }
+        if let Some(source) = source {
+            let positions = self.positions.as_flattened_mut();
+            let position = &mut positions[source as usize % positions.len()];
+            if let Some((_, queued)) = self.strings.get_mut(usize::from(*position))
+                && (queued.text == QueuedText::Node(source)) & (queued.second_reader.0 == DEAD)
+            {
+                queued.second_reader = (state, node);
+                return;
+            }
+            *position = self.strings.len() as u8;
+        }
         let hash = index.strings.prepare(value);
         let text = source.map(QueuedText::Node).unwrap_or_else(|| {
             let start = self.computed_bytes.len();
             self.computed_bytes.extend_from_slice(value);
             QueuedText::Computed(start..start + value.len())
         });
-        self.strings.push((hash, QueuedString { state, node, text }));
+        self.strings.push((hash, QueuedString { text, reader: (state, node), second_reader: (DEAD, 0) }));
     }
 
     /// Looks up the queued values, and adds the equal constants to `matched`.
@@ -152,7 +161,9 @@ impl ValueCache {
                 QueuedText::Computed(bytes) => &self.computed_bytes[bytes.clone()],
             },
             |queued, string| {
-                self.matched.push((queued.state, queued.node, constant_key(ProbeKind::StringEqual, string)))
+                let constant = constant_key(ProbeKind::StringEqual, string);
+                self.matched.extend([queued.reader, queued.second_reader].map(|(state, node)| (state, node, constant)));
+                self.matched.truncate(self.matched.len() - usize::from(queued.second_reader.0 == DEAD));
             },
         );
         self.strings.clear();
@@ -172,9 +183,9 @@ impl ValueCache {
         for (kind, searcher) in &searches.0 {
             let mut on_match = |constant| self.matched.push((state, node, constant_key(*kind, constant)));
             if *kind == ProbeKind::StartsWith {
-                searcher.prefixes(value, index.strings, on_match);
+                searcher.prefixes(value, &index.strings, on_match);
             } else if substrings {
-                searcher.scan(value, index.strings, |constant, _| on_match(constant));
+                searcher.scan(value, &index.strings, |constant, _| on_match(constant));
             }
         }
     }

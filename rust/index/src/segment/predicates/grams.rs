@@ -146,8 +146,8 @@ impl GramTable {
     }
 
     /// Calls `on_match` for each constant that `text` starts with.
-    #[inline]
-    pub(super) fn prefixes(&self, text: &[u8], strings: Strings<'_>, on_match: &mut impl FnMut(u32)) {
+    #[inline(always)]
+    pub(super) fn prefixes(&self, text: &[u8], strings: &Strings<'_>, on_match: &mut impl FnMut(u32)) {
         if self.widths & NARROW_WIDTHS != 0 {
             self.prefixes_of::<1>(text, strings, on_match);
             self.prefixes_of::<2>(text, strings, on_match);
@@ -158,7 +158,7 @@ impl GramTable {
     }
 
     #[inline(always)]
-    fn prefixes_of<const WIDTH: usize>(&self, text: &[u8], strings: Strings<'_>, on_match: &mut impl FnMut(u32)) {
+    fn prefixes_of<const WIDTH: usize>(&self, text: &[u8], strings: &Strings<'_>, on_match: &mut impl FnMut(u32)) {
         if self.widths & (1 << WIDTH) != 0
             && let Some(gram) = text.first_chunk::<WIDTH>()
         {
@@ -216,7 +216,7 @@ impl GramTable {
         &self,
         text: &[u8],
         mut next: Option<PassingGram>,
-        strings: Strings<'_>,
+        strings: &Strings<'_>,
         mut steps: usize,
         on_match: &mut impl FnMut(u32, bool),
     ) -> Option<()> {
@@ -238,7 +238,7 @@ impl GramTable {
         bucket: usize,
         width: usize,
         text: &[u8],
-        strings: Strings<'_>,
+        strings: &Strings<'_>,
         on_match: &mut impl FnMut(u32),
     ) -> usize {
         let (start, end) = (self.starts[bucket] as usize, self.starts[bucket + 1] as usize);

@@ -83,15 +83,15 @@ impl SubstringSearcher {
     }
 
     /// Calls `on_match` for each constant that `value` starts with.
-    #[inline]
-    pub fn prefixes(&self, value: &[u8], strings: Strings<'_>, mut on_match: impl FnMut(u32)) {
+    #[inline(always)]
+    pub fn prefixes(&self, value: &[u8], strings: &Strings<'_>, mut on_match: impl FnMut(u32)) {
         self.empty.into_iter().for_each(&mut on_match);
         self.grams.prefixes(value, strings, &mut on_match);
     }
 
     /// Calls `on_match(constant, at_start)` once for each constant that `value` contains.
     #[inline]
-    pub fn scan(&self, value: &[u8], strings: Strings<'_>, mut on_match: impl FnMut(u32, bool)) {
+    pub fn scan(&self, value: &[u8], strings: &Strings<'_>, mut on_match: impl FnMut(u32, bool)) {
         if value.len() >= LONG_VALUE && self.constants.len() <= FEW_CONSTANTS {
             return self.scan_for_each(value, strings, &mut on_match);
         }
@@ -106,7 +106,7 @@ impl SubstringSearcher {
         &self,
         value: &[u8],
         first: Option<PassingGram>,
-        strings: Strings<'_>,
+        strings: &Strings<'_>,
         mut on_match: impl FnMut(u32, bool),
     ) {
         let mut seen = SeenConstants::default();
@@ -122,7 +122,7 @@ impl SubstringSearcher {
         }
     }
 
-    fn scan_for_each(&self, value: &[u8], strings: Strings<'_>, on_match: &mut dyn FnMut(u32, bool)) {
+    fn scan_for_each(&self, value: &[u8], strings: &Strings<'_>, on_match: &mut dyn FnMut(u32, bool)) {
         for constant in &self.constants {
             if let Some(at) = memchr::memmem::find(value, strings.bytes_of(*constant)) {
                 on_match(*constant, at == 0);
@@ -131,7 +131,7 @@ impl SubstringSearcher {
     }
 
     #[cold]
-    fn scan_by_automaton(&self, value: &[u8], strings: Strings<'_>, on_match: &mut dyn FnMut(u32, bool)) {
+    fn scan_by_automaton(&self, value: &[u8], strings: &Strings<'_>, on_match: &mut dyn FnMut(u32, bool)) {
         let automaton = self.automaton.get_or_init(|| {
             let spacer = spacer(self.constants.len());
             let texts = self.constants.iter().map(|constant| strings.bytes_of(*constant));
@@ -188,14 +188,14 @@ mod tests {
                 .collect();
             let (mut found, mut prefixes) = ([Vec::new(), Vec::new(), Vec::new()], Vec::new());
             let bytes = value.as_bytes();
-            searcher.scan(bytes, strings, |constant, at_start| found[0].push((constant, at_start)));
-            searcher.scan_for_each(bytes, strings, &mut |constant, at_start| found[1].push((constant, at_start)));
-            searcher.scan_by_automaton(bytes, strings, &mut |constant, at_start| found[2].push((constant, at_start)));
+            searcher.scan(bytes, &strings, |constant, at_start| found[0].push((constant, at_start)));
+            searcher.scan_for_each(bytes, &strings, &mut |constant, at_start| found[1].push((constant, at_start)));
+            searcher.scan_by_automaton(bytes, &strings, &mut |constant, at_start| found[2].push((constant, at_start)));
             for mut found in found {
                 found.sort_unstable();
                 assert_eq!(found, expected, "{value}");
             }
-            searcher.prefixes(bytes, strings, |constant| prefixes.push((constant, true)));
+            searcher.prefixes(bytes, &strings, |constant| prefixes.push((constant, true)));
             prefixes.sort_unstable();
             assert!(prefixes.iter().eq(expected.iter().filter(|(_, at_start)| *at_start)), "{value}");
         }
@@ -231,8 +231,8 @@ mod tests {
         let strings = Strings { bytes: &bytes, offsets: &offsets, slots: &slots };
         let searcher = SubstringSearcher::over(constants.clone(), strings);
         let mut found = Vec::new();
-        searcher.scan(b"an id1234", strings, |constant, at_start| found.push((constant, at_start)));
-        searcher.scan_by_automaton(b"an id1234", strings, &mut |constant, at_start| found.push((constant, at_start)));
+        searcher.scan(b"an id1234", &strings, |constant, at_start| found.push((constant, at_start)));
+        searcher.scan_by_automaton(b"an id1234", &strings, &mut |constant, at_start| found.push((constant, at_start)));
         found.sort_unstable();
         assert_eq!(found, [1, 1, 12, 12, 123, 123, 1234, 1234].map(|number| (constants[number], false)));
     }

@@ -180,7 +180,7 @@ impl Dictionary {
         codes.extend(has_empty.then_some(0));
         let others = u32::from(has_empty)..strings.len() as u32;
         let searcher = self.searcher.get_or_init(|| SubstringSearcher::over(others.collect(), strings));
-        searcher.scan(text.as_bytes(), strings, |code, _| codes.push(code));
+        searcher.scan(text.as_bytes(), &strings, |code, _| codes.push(code));
     }
 
     /// Appends the codes of the strings that are prefixes, or suffixes, of `text`. Returns the cost in bytes read.
