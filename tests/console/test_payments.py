@@ -61,6 +61,7 @@ PAID = {
     "a structured reference": entry(transaction(structured="RF 471 004")),
     "an id without any text": entry(transaction(end_to_end="R-1")),
     "a reference that is cut in two": entry(lines("Paper and envelopes, reference RF4", "71004, thank you")),
+    "the same in indented lines": entry(lines("Paper and envelopes, reference RF4", "71004", indent="\n  ")),
     "a number in indented lines": entry(lines("Paper and envelopes, your invoice R-", "1", indent="\n  ")),
     "a number that ends a full line": entry(lines("Paper and envelopes, invoice no R-1", "Thank you")),
     "several invoices": entry(transaction("R-2, R-1"), amount="100.01"),
@@ -77,6 +78,7 @@ PAID = {
 }  # fmt: skip
 NOT_PAID = {
     "another number": entry(transaction("R-14")),
+    "a number with a further part": entry(transaction("R-1/2")),
     "an id beside a text": entry(transaction("Rent", end_to_end="R-1")),
     "short lines that would form the number": entry(lines("Shelf R", "-1 box")),
     "a part": entry(NAMED, amount="99.99"),

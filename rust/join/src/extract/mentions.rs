@@ -6,7 +6,7 @@
 use super::witnesses::normalized;
 use crate::plan::parts::MentionPaths;
 use crate::plan::patterns::paths::{PathId, Paths};
-use sardonyx_document::NodeId;
+use sardonyx_document::{Document, NodeId, NodeKind};
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::library::mentions::{name_keys, structured_key, text_keys};
 use sardonyx_query::syntax::xscl::ast::Normal;
@@ -32,7 +32,12 @@ pub(super) fn mention_keys<'s>(
         let value = evaluator.value(path.query(), &path.constants(&[]), NodeRef::tree(node));
         *remaining = remaining.checked_sub(evaluator.cost())?;
         let Value::Nodes(nodes) = value.ok()? else { return Some(()) };
-        for text in nodes.into_iter().map(|node| evaluator.string_value(node)) {
+        for node in nodes {
+            let text = evaluator.string_value(node);
+            if has_texts && let Some(joined) = joined_lines(evaluator.document(), node.id()) {
+                *remaining = remaining.checked_sub(BYTE_COST * joined.len() as u64)?;
+                add_keys(&joined, &mut keys);
+            }
             *remaining = remaining.checked_sub(BYTE_COST * text.len() as u64)?;
             add_keys(text, &mut keys);
             if is_left && !keys.is_empty() {
@@ -51,4 +56,14 @@ pub(super) fn mention_keys<'s>(
         keys.insert(0, written);
     }
     Some(keys)
+}
+
+/// The texts of an element's children without the indentation between them, so that a word which continues in the next
+/// child is found however the document is formatted. Returns `None` if the element is not indented.
+fn joined_lines(document: &Document, element: NodeId) -> Option<String> {
+    let children = |kind| document.children(element).filter(move |child| document.node(*child).kind == kind);
+    let texts = |kind| children(kind).map(|child| document.string_value(child));
+    let is_indented =
+        texts(NodeKind::Text).next().is_some() && texts(NodeKind::Text).all(|text| text.trim_ascii().is_empty());
+    is_indented.then(|| texts(NodeKind::Element).collect())
 }

@@ -147,7 +147,10 @@ impl Canonical {
             _ if self.words[at].has_blank_before => false,
             "-" | "_" if has_digit(before) => has_digit(word) || word.len() <= 2,
             "-" | "_" => before.len() <= 3 && !is_listed(LABELS, before),
-            "/" => is_number(before) && is_number(word) && is_year(before) != is_year(word),
+            "/" if !is_number(before) || !is_number(word) => false,
+            // `R-1/2` is one code, and `2026-117/2026-118` is a list.
+            "/" if self.gap(at - 1) == "-" && self.continues_code(at - 1) => self.between_digits(at + 1) != "-",
+            "/" => is_year(before) != is_year(word),
             _ => matches!(self.between_digits(at), "." | ":" | "'" | "’"),
         }
     }
