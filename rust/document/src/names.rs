@@ -221,7 +221,7 @@ impl NameCache {
         self.epoch += 1;
     }
 
-    /// The entry that stood in this context last time.
+    /// Guesses the entry that stands in a context, from the last time.
     #[inline(always)]
     pub(super) fn predict(&self, context: Context) -> u32 {
         self.slots[context.0 as usize % SLOTS].into()

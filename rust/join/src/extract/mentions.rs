@@ -59,11 +59,12 @@ pub(super) fn mention_keys<'s>(
 }
 
 /// The texts of an element's children without the indentation between them, so that a word which continues in the next
-/// child is found however the document is formatted. Returns `None` if the element is not indented.
+/// child is found. Returns `None` unless the element has several children on separate lines.
 fn joined_lines(document: &Document, element: NodeId) -> Option<String> {
     let children = |kind| document.children(element).filter(move |child| document.node(*child).kind == kind);
     let texts = |kind| children(kind).map(|child| document.string_value(child));
-    let is_indented =
-        texts(NodeKind::Text).next().is_some() && texts(NodeKind::Text).all(|text| text.trim_ascii().is_empty());
+    let is_indented = texts(NodeKind::Text).any(|text| text.contains('\n'))
+        && texts(NodeKind::Text).all(|text| text.trim_ascii().is_empty())
+        && texts(NodeKind::Element).nth(1).is_some();
     is_indented.then(|| texts(NodeKind::Element).collect())
 }

@@ -148,11 +148,19 @@ impl Canonical {
             "-" | "_" if has_digit(before) => has_digit(word) || word.len() <= 2,
             "-" | "_" => before.len() <= 3 && !is_listed(LABELS, before),
             "/" if !is_number(before) || !is_number(word) => false,
-            // `R-1/2` is one code, and `2026-117/2026-118` is a list.
-            "/" if self.gap(at - 1) == "-" && self.continues_code(at - 1) => self.between_digits(at + 1) != "-",
-            "/" => is_year(before) != is_year(word),
+            // The list `2026-117/2026-118` repeats its prefix.
+            "/" if self.word(at.wrapping_sub(2)) == word && self.between_digits(at + 1) == "-" => false,
+            "/" => is_year(before) != is_year(word) || self.is_further_part(at),
             _ => matches!(self.between_digits(at), "." | ":" | "'" | "’"),
         }
+    }
+
+    /// Whether a number is like the 2 of `R-1/2`, and begins no date or amount.
+    fn is_further_part(&self, at: usize) -> bool {
+        matches!(self.gap(at - 1), "-" | "_")
+            && !self.words[at - 1].has_blank_before
+            && is_short_number(self.word(at))
+            && !matches!(self.between_digits(at + 1), "." | ",")
     }
 
     /// As in `1/12/26`, `1. 12. 2026`, `12 May 2026` and `May 12, 2026`.

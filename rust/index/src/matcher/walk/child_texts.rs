@@ -29,6 +29,13 @@ pub(super) struct ChildPath {
     requires_single_node: bool,
 }
 
+impl ChildPath {
+    /// An upper bound on the memory that the path adds to a [`ChildTexts`].
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<ChildPath>() + self.steps.len() * size_of::<Level>()
+    }
+}
+
 /// A chain of string functions.
 #[derive(Clone, Debug)]
 pub(super) struct Conversions {
@@ -305,6 +312,7 @@ impl ChildTexts {
             && let Some(node) = nodes.get(at as usize)
         {
             pending &= select_unpredictable(node.kind == NodeKind::Attribute, u64::MAX, child_paths);
+            reached.visited += u64::from(pending != 0);
             if kinds >> node.kind as u8 & 1 != 0 {
                 let classes =
                     if node.kind == NodeKind::Element { tree.element_classes } else { tree.attribute_classes };
@@ -325,7 +333,6 @@ impl ChildTexts {
                     pending &= !(reached.found & !self.single_node_paths | reached.failed);
                 }
             }
-            reached.visited += 1;
             at = node.last + 1;
         }
     }

@@ -170,7 +170,7 @@ impl Walker {
             let StateActions { flags, searches, .. } = self.paths.attached(state);
             let lookup =
                 TextLookup { number, state, conversions, reads_missing, flags: *flags, searches: searches.clone() };
-            self.paths.charge(size_of_val(&lookup) + size_of_val(&path));
+            self.paths.charge(size_of_val(&lookup) + path.memory_bytes());
             plan.child_texts[at].add(path, lookup);
         }
         self.paths.charge(size_of::<ComputePlan>() + size_of_val(&plan.evaluated[..]));
