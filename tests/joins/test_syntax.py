@@ -174,7 +174,7 @@ def test_what_a_join_reads_and_keeps(
     assert (outline["streams"], outline["operators"], outline["having"]) == (reads, operators, having)
     assert not outline["reads_derived"]
     broker.register("feeds", "Z/z PUBLISH A", language="xscl")
-    assert broker.index.join_outline("q") == {**outline, "reads_derived": True}
+    assert broker.index.join_outline("q") == {**outline, "reads_derived": True, "origins": ["Z"]}
 
 
 @pytest.mark.parametrize(

@@ -71,6 +71,8 @@ class JoinOutline(NamedTuple):
     """Whether the last operator is an absence or a look-back whose blocks select the same nodes and key."""
     windows_us: tuple[tuple[int | None, int | None], ...] = ()
     """The lower and upper bound of each operator's window. None means no stated lower bound, or `INF`."""
+    origins: frozenset[str | None] = frozenset()
+    """The streams from which the streams of its blocks are derived, also indirectly. None stands for every stream."""
 
     @property
     def streams(self) -> list[str | None]:
@@ -117,6 +119,7 @@ def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
         found["look_back_us"],
         found["is_reflexive"],
         tuple(found["windows_us"]),
+        frozenset(found["origins"]),
     )
 
 

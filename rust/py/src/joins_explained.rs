@@ -96,6 +96,7 @@ pub(crate) fn outline_dict<'py>(py: Python<'py>, outline: &Outline) -> PyResult<
     dict.set_item("is_reflexive", outline.is_reflexive)?;
     dict.set_item("having", outline.having.as_deref())?;
     dict.set_item("reads_derived", outline.reads_derived)?;
+    dict.set_item("origins", &outline.origins)?;
     let node = |node: &Node| (node.block, node.path.clone(), node.names.clone());
     let roots = outline.roots.iter().map(|root| (&root.filter, &root.name, root.is_element));
     dict.set_item("roots", roots.collect::<Vec<_>>())?;

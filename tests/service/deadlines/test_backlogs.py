@@ -268,6 +268,20 @@ def test_a_refused_document_counts_from_the_start_of_the_window_of_a_total(past,
     assert ("refused" in doubts(past)["o2"]) == counts
 
 
+@for_both_owners
+@pytest.mark.parametrize(("stream", "causes"), [("depot", ["refused"]), ("shop", []), ("other", [])])
+def test_a_refused_document_counts_only_for_the_streams_that_are_derived_from_its_own(rig, tenant, stream, causes):
+    rig.start()
+    rig.become(tenant, ("shop", "depot", "other"))
+    rig.subscribe("depot/ship PUBLISH checked", "check")
+    rig.subscribe("checked//ship PUBLISH cleaned", "clean")
+    rig.subscribe(UNSHIPPED.replace("depot/", "cleaned//"))
+    rig.publish(order(1))
+    rig.publish(Document("broken", "<ship>", stream))
+    rig.idle(72 + GRACE)
+    assert doubts(rig) == {"o1": causes}
+
+
 @pytest.mark.parametrize(("dated", "matters"), [(["shop"], False), ([], True)])
 def test_a_backlog_changes_a_total_only_if_its_documents_are_undated(dated, matters):
     backlog = Outage("backlog", at(10), at(50), "queue", "shop")

@@ -60,7 +60,7 @@ class _JoinFacts(NamedTuple):
     """The streams in which that document may be stored; None for all."""
     owner: str
     awaited: Collection[str] | None
-    """The streams on which the join's last block depends; None for all."""
+    """The streams on which the join's last block or its derived streams depend; None for all."""
     outages: Sequence[Outage]
     """The outages of all the join's streams, newest first."""
     opened: float
@@ -249,7 +249,9 @@ class Describer:
         elif stream is not None:  # a tenant's derived stream, which may be named like a stream of the operator
             stream, candidates = owner + stream, []
         right, streams = outline.streams[-1], self._deadlines.streams_of(subscription_id)
-        awaited = streams if right is None or outline.reads_derived else [right]
+        awaited = streams
+        if None not in (feeding := {right, *outline.origins}):
+            awaited = [name for name in filter(None, feeding) if streams is None or name in streams]
         outages = list(visible_outages(self._outages, streams, owner))
         opened = self._earliest_opening(outages, (outline.window_us or 0) / 1e6)
         try:

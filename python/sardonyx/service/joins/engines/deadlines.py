@@ -167,8 +167,12 @@ class Deadlines:
         if (found := self.find(subscription_id)) is None:
             return ()
         owner, _, outline = found
-        reads = set(outline.streams)
-        return self.readable(owner) if None in reads or outline.reads_derived else {*filter(None, reads)}
+        reads, readable = {*outline.streams, *outline.origins}, self.readable(owner)
+        if None in reads:
+            return readable
+        named = {*filter(None, reads)}
+        # A tenant's derived stream may be named like a stream of the operator.
+        return named.intersection(readable) if outline.reads_derived and readable is not None else named
 
     def fire(self, due: DueDeadlines, complete: MatchDerived) -> tuple[Matches, bool]:
         """Fire the earliest deadlines of `due`. Returns their matches, and whether more may be due."""

@@ -1,6 +1,7 @@
 //! A structured description of a join, from which the Python code writes a sentence about a notification.
 
 use crate::plan::population::Population;
+use crate::plan::streams::flows::StreamFlows;
 use crate::plan::subscription::Subscription;
 use sardonyx_query::describe::outline::{self as words, Node, Piece, Root};
 use sardonyx_query::syntax::xscl::ast::{Aggregate, Block, Formula, NodeAt, Normal, OperatorKind, Select};
@@ -21,6 +22,8 @@ pub struct Outline {
     /// The text after `HAVING`.
     pub having: Option<Box<str>>,
     pub reads_derived: bool,
+    /// The streams from which the streams of the blocks are derived (`None`: every stream).
+    pub origins: Vec<Option<String>>,
     /// The left operand of each equality of the last operator, or the keys of the total.
     pub keys: Vec<Node>,
     /// The `WHERE` of the last operator; empty if it has none.
@@ -54,6 +57,10 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
     let condition = last.and_then(|operator| operator.condition.as_ref());
     let aggregates = total.into_iter().flat_map(|total| &total.having.aggregates);
     let comparisons = total.into_iter().flat_map(|total| &total.having.comparisons);
+    let reads_derived = subscription.reads.iter().any(|stream| population.is_published(stream));
+    let flows = if reads_derived { StreamFlows::new(population) } else { StreamFlows::default() };
+    let origins = subscription.reads.iter().flat_map(|stream| flows.upstream(stream));
+    let origins = origins.map(|origin| origin.map(str::to_owned)).collect();
     Outline {
         roots: parsed.blocks.iter().map(words::root).collect(),
         keys: keys.map(|operand| node(operand.at)).collect(),
@@ -75,6 +82,7 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
         window_us: (key.window != i64::MAX).then_some(key.window),
         look_back_us: key.look_back().filter(|_| key.is_look_back()),
         having: total.map(|total| total.having.text.clone()),
-        reads_derived: subscription.reads.iter().any(|stream| population.is_published(stream)),
+        reads_derived,
+        origins,
     }
 }

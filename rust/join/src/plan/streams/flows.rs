@@ -45,6 +45,19 @@ impl StreamFlows {
         reached
     }
 
+    /// Returns the streams from which `stream` is derived, directly or indirectly. `None` stands for every stream.
+    pub(crate) fn upstream(&self, stream: &str) -> BTreeSet<Option<&str>> {
+        let (mut open, mut reached) = (vec![stream], BTreeSet::new());
+        while let Some(stream) = open.pop() {
+            for (origin, _) in self.targets.iter().filter(|(_, targets)| targets.contains(stream)) {
+                if reached.insert(origin.as_deref()) {
+                    open.extend(origin.as_deref());
+                }
+            }
+        }
+        reached
+    }
+
     /// A stream, and the derived streams that its documents may lead to.
     pub(crate) fn with_derived(&self, stream: &str) -> BTreeSet<Arc<str>> {
         let mut streams = self.downstream([None, Some(stream.into())]);
