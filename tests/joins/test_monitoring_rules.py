@@ -520,6 +520,7 @@ def test_skipped_departures_hide_no_crossing_of_a_long_window(seed: int, tmp_pat
         "sum(v > 5) > 1",
         "sum(v) div count() > 1",
         "p95(v) > 9",
+        "avg(if (v >= 500) then 1 else 0) > 0.25",
     ],
 )
 def test_a_calculation_in_having_points_to_the_guide(having: str) -> None:

@@ -40,7 +40,7 @@ def test_late_files_are_explained(spark, tmp_path, caplog):
         rows = run(spark, tmp_path, {"stream": "shop"}, joins=DECLARED, checkpoint=f"{tmp_path}/state")
     assert rows == [(None, "late_document")]
     (warning,) = [each.message for each in caplog.records if each.name == "sardonyx"]
-    assert warning.startswith("batch 1: 1 late document joins nothing")
+    assert warning.startswith("batch 1: 1 late document joins no pair and no total")
     assert "repeats an earlier one, nothing is lost" in warning
     assert "joins.lateness" in warning
 

@@ -146,7 +146,8 @@ class JoinAdvice:
                 order = "Spark forms batches by the modification times of files, not by event time. "
             late = "1 late document joins" if late_documents == 1 else f"{late_documents:,} late documents join"
             _LOG.warning(
-                "batch %s: %s nothing (late_document). If a late document repeats an earlier one, nothing is lost. "
+                "batch %s: %s no pair and no total (late_document), although a late reply still ends an open deadline. "
+                "If a late document repeats an earlier one, nothing is lost. "
                 "%sSet joins.lateness, now %s, to how far the documents are out of order; "
                 "a run without a checkpoint sorts them",
                 batch_id, late, order, self._settings.joins.lateness,

@@ -54,7 +54,8 @@ impl Payer {
 pub enum ExceededLimit {
     #[error(
         "the joins of the document cost more than {0} units, the limit (cost_limit): this subscription is undecided, \
-         because it is among the most expensive, or reads the results of one that is"
+         because it is among the most expensive, shares work with joins of its form that are expensive together, or \
+         reads the results of such a join. Raise cost_limit, or give those joins a more selective key or a shorter window"
     )]
     Cost(u64),
     #[error(

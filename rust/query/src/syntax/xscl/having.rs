@@ -77,12 +77,12 @@ impl<'t> Parser<'t> {
         };
         self.at += 2;
         let aggregate = if function != Aggregate::Count {
-            (function, Some(self.operand()?))
+            (function, Some(self.operand().map_err(with_other_spellings)?))
         } else if self.kind() == Kind::Close {
             (Aggregate::Count, None)
         } else if self.keyword("DISTINCT") {
             self.read_word_as_name();
-            (Aggregate::CountDistinct, Some(self.operand()?))
+            (Aggregate::CountDistinct, Some(self.operand().map_err(with_other_spellings)?))
         } else {
             let message = "count() counts the roots of the block, and count(distinct v) the different values of v; \
                            write one of the two";
