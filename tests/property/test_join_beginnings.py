@@ -117,6 +117,11 @@ def test_a_join_answers_as_if_it_were_alone(tmp_path, count):
             assert (actual - expected, expected - actual) == ({}, {}), seed
 
 
+def test_buckets_keep_the_thresholds_of_late_documents_when_operands_are_renumbered(tmp_path):
+    batches = scenario(Random(125))
+    assert in_buckets(tmp_path, batches) == together(batches)
+
+
 def with_lists(batches):
     """Gives each join three subscribers with their own lists. The last one publishes, in the serial bucket."""
 

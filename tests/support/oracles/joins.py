@@ -310,6 +310,8 @@ class Reading:
             for row in rows
             if self.plan.holds(operator, left.rows, row)
             if operator.kind == "JOIN" or row.message.timestamp_us > left_us or not self.is_left_too(number, left, row)
+            # A late request opens no deadline, so it must not end that of the request before it.
+            if not (self.is_late(row.message, batch, self.streams) and self.is_left_too(number, left, row))
         ]
 
     def is_left_too(self, number: int, left: Choice, right: Row) -> bool:

@@ -29,6 +29,7 @@ use crate::engine::outcome::Outcome;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
+use crate::state::State;
 use crate::state::partition::Partition;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::uncertainty::lost_measures::LostMeasures;
@@ -43,6 +44,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 const POSSIBLE_LOSSES_KEY: u64 = 0xd0b7_d0b7_d0b7_d0b7;
 /// The same for the measures of the lost nodes.
 const LOST_MEASURES_KEY: u64 = POSSIBLE_LOSSES_KEY + 1;
+/// The same for the late documents that totals and quiet periods have missed.
+const MISSED_KEY: u64 = POSSIBLE_LOSSES_KEY + 2;
 
 /// How far the deadlines of one stream set have fired after a batch.
 #[derive(Clone, Copy, Debug)]
@@ -162,8 +165,14 @@ fn keys_in(record: &[u8]) -> impl Iterator<Item = PartitionKey> {
     std::iter::from_fn(move || reader.option(Reader::read_u64).ok())
 }
 
-fn loss_record(loss: PossibleLoss) -> Vec<u8> {
-    record::note(NoteKind::PossibleLoss, loss.until, |writer| loss.write(writer))
+/// Returns the index key and the record of each possible loss and each missed document.
+fn loss_records(state: &State) -> impl Iterator<Item = (u64, Vec<u8>)> {
+    let losses = state.possible_losses.iter().map(|loss| {
+        (POSSIBLE_LOSSES_KEY, record::note(NoteKind::PossibleLoss, loss.until, |writer| loss.write(writer)))
+    });
+    losses.chain(state.missed.save_each().map(|(until, saved)| {
+        (MISSED_KEY, record::note(NoteKind::PossibleLoss, until, |writer| writer.bytes.extend(&saved.bytes)))
+    }))
 }
 
 /// The index key of the record that lists the keys which the batch with this tentative mark has loaded.
@@ -330,14 +339,10 @@ impl Shard {
             });
             builder.add([xxh3_64(id)].into_iter().chain(*mark), &record);
         }
-        for record in engine
-            .state
-            .possible_losses
-            .iter()
-            .map(loss_record)
-            .filter(|record| !self.alarms.possible_losses.contains(record))
+        for (key, record) in
+            loss_records(&engine.state).filter(|(_, record)| !self.alarms.possible_losses.contains(record))
         {
-            builder.add([POSSIBLE_LOSSES_KEY], &record);
+            builder.add([key], &record);
         }
         let lost = engine.state.lost_measures.without(&self.alarms.lost_measures);
         if let Some(note) = lost_measures_note(&lost, &self.plan.names) {
@@ -389,7 +394,12 @@ impl Engine {
             read_lost_measures(note, &shard.plan.names, &mut self.state.values.sets, &mut self.state.lost_measures)
                 .expect("a record of a verified segment");
         }
+        for note in shard.notes(NoteKind::PossibleLoss, MISSED_KEY).filter(|note| record::expiry(note) >= done) {
+            self.state.missed.restore(&mut Reader::new(record::content(note))).expect("a record of a verified segment");
+        }
         shard.alarms.lost_measures = self.state.lost_measures.clone();
-        shard.alarms.possible_losses = self.state.possible_losses.iter().map(loss_record).collect();
+        self.state.limit_missed();
+        let loaded = loss_records(&self.state).map(|(_, record)| record).collect();
+        shard_of(&mut self.state.partition).alarms.possible_losses = loaded;
     }
 }

@@ -313,8 +313,10 @@ impl Attempt<'_> {
             && !self.engine.absences.waiting.pauses.is_dated(&derived.stream)
         {
             // The watermark has moved on while the publishing deadline was held. Like an undated document, the result
-            // takes the current time.
+            // takes the current time, at which it also opens its deadlines.
+            let first_serial = self.engine.state.last_serial + 1;
             self.engine.absence_operator().store_late(population, &arrived, self.budget, false, false);
+            self.engine.absence_operator().record_opened(first_serial);
             (arrived.time, arrived.lateness) = (watermark, None);
         }
         let Some(uncertainty) = derived.uncertainty else {
@@ -382,13 +384,9 @@ impl Attempt<'_> {
             self.outcome.failures.extend(self.engine.state.record_doubts(population, arrived, since, self.number));
         }
         if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
-            // Late documents are recorded only where a hold can end: by a timeout in a runner with a clock, or through
-            // a full state. A bucket ends no hold.
-            let state = &self.engine.state;
-            if (state.settings.has_clock || state.is_behind_ended_hold(arrived.time)) && state.partition.is_none() {
-                self.engine.state.record_late_partner(population, arrived);
-                self.engine.state.record_missed(population, arrived);
-            }
+            self.engine.state.record_late_partner(population, arrived);
+            self.engine.state.record_missed(population, arrived);
+            self.engine.state.record_unpublished(population, arrived);
             self.outcome
                 .refused
                 .push(RefusedDocument::new(self.number, Refusal::late(arrived.time, lateness, is_derived)));

@@ -212,8 +212,9 @@ impl Attempt<'_> {
         keys: impl FnOnce() -> KeyDigests,
     ) {
         let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
-        if !state.missed.is_empty()
-            && state.has_missed(self.population, subscription, (&keys(), &notification.key), notification.time)
+        if state.has_missed_derived(self.population, subscription, notification.time)
+            || (!state.missed.is_empty()
+                && state.has_missed(self.population, subscription, (&keys(), &notification.key), notification.time))
         {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
         }

@@ -115,7 +115,7 @@ impl QueryKey {
 
     /// Whether ignoring a late document can make a later notification false, through a total or a quiet period. Even
     /// a rising total may then cross its threshold at a wrong time, or a second time.
-    pub(super) fn is_affected_by_late_documents(&self) -> bool {
+    pub(crate) fn is_affected_by_late_documents(&self) -> bool {
         self.quiet.is_some() || self.total.is_some()
     }
 

@@ -42,6 +42,7 @@ use uncertainty::lost_measures::LostMeasures;
 use uncertainty::missed::MissedDocuments;
 use uncertainty::possible_losses::PossibleLosses;
 use uncertainty::ties::TieWarnings;
+use uncertainty::unpublished::Publishers;
 use uncertainty::unreadable::UnreadableValues;
 
 /// The state has no room for a document, which was therefore neither joined nor stored.
@@ -115,6 +116,7 @@ pub(crate) struct State {
     reader_histories: ReaderHistories,
     /// The keys of late documents that could have changed a quiet period or a general `HAVING`.
     pub(crate) missed: MissedDocuments,
+    publishers: Publishers,
     /// Warnings about pairs that only equal timestamps have prevented.
     pub(crate) ties: TieWarnings,
     pub(crate) slow_searches: SlowSearches,
@@ -179,6 +181,7 @@ impl State {
             lost_measures: LostMeasures::default(),
             reader_histories: ReaderHistories::default(),
             missed: MissedDocuments::default(),
+            publishers: Publishers::default(),
             ties: TieWarnings::default(),
             slow_searches: SlowSearches::default(),
             unreadable: UnreadableValues::default(),

@@ -276,7 +276,8 @@ impl AbsenceOperator<'_> {
         let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
         let credit = time - left.time - gap;
         let shapes = shapes_of(population, left.source, watch.awaited);
-        if is_earlier || (gap == 0 && shapes.iter().any(|shape| shape.is_look_back)) {
+        let is_late = self.cannot_renew(left, &self.state.tuples[right], watch.stream_set);
+        if is_earlier || is_late || (gap == 0 && shapes.iter().any(|shape| shape.is_look_back)) {
             let twins = self.twins_of(population, left.source, right).into_iter();
             let twins = twins.filter(|twin| watch.partners.iter().all(|partner| partner.tuple != *twin));
             partners.extend(twins.map(|tuple| Partner { tuple, is_waiting: false, credit }));
@@ -294,7 +295,7 @@ impl AbsenceOperator<'_> {
                     effect.is_waiting = effect.is_waiting
                         || (satisfied.is_some() && case.has_open(0, satisfied, |other| other.gap < gap)?);
                 } else if satisfied.is_some() && !effect.is_useful {
-                    let counts = |other: &RowMatch<'_>| other.partner < known && other.rank() >= row_match.rank();
+                    let counts = |other: &RowMatch<'_>| other.partner < known && other.outranks(row_match);
                     effect.is_useful = case.has_open(from, satisfied, counts)?;
                 }
             }

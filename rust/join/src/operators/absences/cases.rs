@@ -42,8 +42,8 @@ pub(super) struct RowMatch<'c> {
     /// Each point reaches the queries whose left block the same document matches with this key. For those, the row is
     /// no partner.
     pub(super) twins: Vec<Reach>,
-    /// Whether this is a *near miss*, which came at most `grace` too early or has an `error`. It settles no query, but
-    /// makes an absence uncertain.
+    /// Whether this is a *near miss*, which came at most `grace` too early, has an `error`, or is a late request. It
+    /// settles no query, but makes an absence uncertain.
     pub(super) is_near_miss: bool,
     /// An error in `WHERE`. `satisfied` then has the queries whose condition is not definitely false. In a family,
     /// the text is empty, because each query may have a different error.
@@ -57,8 +57,17 @@ impl RowMatch<'_> {
         self.error.is_some() && terms.is_none_or(|(test, _)| test.has_error())
     }
 
-    /// A match makes others of the same or a lower rank redundant: a partner (2) outranks an error (1), which outranks
-    /// a tie (0).
+    /// Whether this is the near miss of a late reply that is also a request (`late_documents.rs`).
+    pub(super) fn is_late_request(&self) -> bool {
+        self.is_near_miss && self.error.is_none() && self.gap > 0
+    }
+
+    /// Whether this match makes `other` redundant for the queries that both reach.
+    pub(super) fn outranks(&self, other: &RowMatch<'_>) -> bool {
+        if other.is_late_request() { !self.is_near_miss || self.is_late_request() } else { self.rank() >= other.rank() }
+    }
+
+    /// A partner has the rank 2, an error has 1, and any other near miss has 0.
     pub(super) fn rank(&self) -> u8 {
         if self.is_near_miss { u8::from(self.error.is_some()) } else { 2 }
     }
@@ -330,7 +339,7 @@ impl AbsenceOperator<'_> {
                             evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));
                     }
                 }
-                let row_match = RowMatch {
+                let mut row_match = RowMatch {
                     partner: *partner,
                     gap,
                     row: Some(right),
@@ -352,6 +361,18 @@ impl AbsenceOperator<'_> {
                     let mut near = RowMatch { is_near_miss: true, ..row_match.clone() };
                     near.satisfied.iter_mut().for_each(|region| region.point.limits[MIN_GAP_AXIS] = STRICTLY_LATER);
                     matches.push(near);
+                }
+                if gap > 0 && !is_next && self.cannot_renew(left, tuple, shape.stream_set) {
+                    if shape.is_reflexive {
+                        row_match.is_near_miss = true;
+                    } else {
+                        let twins =
+                            self.twin_points(shape, left, tuple, partners, shape.right.key(right), allowance)?;
+                        if !twins.is_empty() {
+                            matches.push(RowMatch { is_near_miss: true, ..row_match.clone() });
+                        }
+                        row_match.twins = twins;
+                    }
                 }
                 matches.push(row_match);
             }

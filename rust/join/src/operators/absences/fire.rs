@@ -19,6 +19,7 @@ use crate::operators::timer_output::{Silence, TimerOutput};
 use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember};
 use crate::plan::budget::ExceededLimit;
 use crate::plan::parts::QueryId;
+use crate::plan::patterns::bounds::Bound;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey};
 use crate::plan::quiet::classes::QuietId;
@@ -316,20 +317,28 @@ impl AbsenceOperator<'_> {
         let right = row_match.map(|row_match| watch.partners[row_match.partner].tuple);
         let nodes = self.output_nodes(&population.queries()[first.query].key, case, watch, row, row_match);
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
-        let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, row_match, elapsed)?);
+        let key = SmallVec::from_slice(key);
+        let untied = Self::certain_members(case, row_match, elapsed, |other| self.is_rival(watch, row_match, other))?;
+        let without_late_request = Self::certain_members(case, row_match, elapsed, |other| other.is_late_request())?;
         let (mut unknown_partners, time) =
             (self.unknown_partners(case, watch, elapsed)?, self.state.tuples[watch.left].time);
         verdict.results.extend(members.iter().map(|&(member, since)| {
-            let is_tied = certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err());
+            let [is_tied, has_late_request] = [&untied, &without_late_request].map(|certain| {
+                certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err())
+            });
             let (query, unknown) = (&population.queries()[member.query].key, unknown_partners.remove(&(member, since)));
             let times = time.saturating_add(query.min_gap)..=watch.due;
             let has_late_rival = match right {
                 Some(right) => {
-                    self.has_late_partner(population, case, query, &(time + 1..=self.state.tuples[right].time - 1))
+                    let between = time + 1..=self.state.tuples[right].time - 1;
+                    self.state.may_lack_derived(population, query.right, &between)
+                        || self.has_late_partner(population, case, query.bounds_of(false), &between)
                 }
                 None => {
-                    self.state.is_behind_ended_hold(*times.start())
-                        && self.has_late_partner(population, case, query, &times)
+                    has_late_request
+                        || self.state.may_lack_derived(population, query.right, &times)
+                        || (self.state.is_behind_ended_hold(*times.start())
+                            && self.has_late_partner(population, case, query.bounds_of(false), &times))
                 }
             };
             let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times, since);
@@ -437,12 +446,12 @@ impl AbsenceOperator<'_> {
         }
     }
 
-    /// Whether a late document within `times` may have matched the right block of a query, with the key of the case.
+    /// Whether a late document within `times` may have matched a right block with these bounds, and the key of the case.
     pub(super) fn has_late_partner(
         &self,
         population: &Population,
         case: &Case<'_>,
-        query: &QueryKey,
+        bounds: &[Bound],
         times: &RangeInclusive<i64>,
     ) -> bool {
         if self.state.possible_losses.is_empty() {
@@ -454,33 +463,30 @@ impl AbsenceOperator<'_> {
                 let (losses, subject) =
                     (&self.state.possible_losses, late_subject(name, Some(self.state.values.key(*value))));
                 losses.find(late_subject(name, None), times.clone()).is_some()
-                    || self.state.find_loss(population, subject, query.bounds_of(false), times).is_some()
+                    || self.state.find_loss(population, subject, bounds, times).is_some()
             })
         })
     }
 
-    /// Returns the sorted members that would be due even if near misses and tied partners counted. Returns `Some(None)`
-    /// if the case has neither.
+    /// Returns the sorted members that would be due even if the matches that pass `is_rival` counted. Returns
+    /// `Some(None)` if the case has no such match.
     fn certain_members(
-        &self,
         case: &mut Case<'_>,
-        watch: &Watch,
         row_match: Option<&RowMatch<'_>>,
         elapsed: i64,
+        is_rival: impl Fn(&RowMatch<'_>) -> bool,
     ) -> Option<Option<VersionedMembers>> {
-        let is_rival = |candidate: &RowMatch<'_>| self.is_rival(watch, row_match, candidate);
-        if !case.matches.iter().any(is_rival) {
+        if !case.matches.iter().any(&is_rival) {
             return Some(None);
         }
         let (from, longest) = if row_match.is_some() { (0, i64::MAX) } else { (elapsed, elapsed) };
-        let (counts, mut certain) = (
-            |candidate: &RowMatch<'_>| row_match.is_none() || candidate.gap < elapsed || is_rival(candidate),
-            VersionedMembers::new(),
-        );
+        let settles =
+            |other: &RowMatch<'_>| if row_match.is_some() { other.gap < elapsed } else { !other.is_near_miss };
+        let mut certain = VersionedMembers::new();
         case.visit_open(
             from,
             row_match.and_then(|row_match| row_match.satisfied.as_ref()),
-            counts,
+            |other| settles(other) || is_rival(other),
             |member, _, since| {
                 certain.push((member, since));
                 longest

@@ -1,6 +1,8 @@
 //! Lets absences use late documents. Other operators ignore such documents.
 //!
-//! In every runner, a late reply counts for the absences that have not been reported yet.
+//! In every runner, a late reply counts for the absences that have not been reported yet. The exception is a reply
+//! that is also a request with the same key, such as a heartbeat. If it ended one deadline without opening the next, the
+//! silence after it would never be reported. So it leaves the deadline open, and marks the absence (`cases.rs`).
 //!
 //! If the runner reports frontiers (`time/frontiers.rs`), a late request opens its deadlines, provided that the state
 //! still has all replies that may have followed it. The state keeps those replies while an input of requests is unread,
@@ -14,11 +16,16 @@ use crate::plan::absences::shapes::WatchPlan;
 use crate::plan::budget::Budget;
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
+use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::admission::ArrivedDocument;
 use crate::state::tuples::lifecycle::WITHOUT_POSTINGS;
-use crate::state::tuples::tuple::NOT_POSTED;
+use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
 use std::collections::BTreeSet;
 use std::ops::Range;
+
+/// Follows the stream sets for which a document was late, if that document has opened its deadlines all the same. Saved
+/// states contain it.
+const HAS_DEADLINES: StreamSetId = StreamSetId::MAX;
 
 /// An index by value of the watches of late requests. Their tuples have no postings, since other operators would find
 /// those.
@@ -67,6 +74,7 @@ impl AbsenceOperator<'_> {
         self.store_late(population, arrived, budget, opens, is_posted);
         if opens {
             self.watches.late.opening = first..self.state.last_serial + 1;
+            self.record_opened(first);
         }
         if self.serves_late(population, arrived, opens) {
             LateUse::All
@@ -88,8 +96,27 @@ impl AbsenceOperator<'_> {
         let opens = self.may_open_late(population, arrived);
         if opens {
             self.watches.late.opening = first..self.state.last_serial + 1;
+            self.record_opened(first);
         }
         self.serves_late(population, arrived, opens)
+    }
+
+    /// Records that the late document whose tuples have the serials from `first` on opens its deadlines.
+    pub(crate) fn record_opened(&mut self, first: u64) {
+        let mut tuples = self.state.uncommitted.iter().map(|(_, id)| &self.state.tuples[*id]);
+        if let Some(tuple) = tuples.find(|tuple| tuple.serial >= first && tuple.roots.len() == 1)
+            && let Some(sets) = self.state.late_documents.get_mut(&tuple.roots[0].document)
+        {
+            sets.push(HAS_DEADLINES);
+        }
+    }
+
+    /// Whether a later reply was too late to open deadlines like that of `request`. No late document continues a chain.
+    #[inline]
+    pub(super) fn cannot_renew(&self, request: &Tuple, reply: &Tuple, set: StreamSetId) -> bool {
+        self.state.is_late_for(reply, set)
+            && request.time < reply.time
+            && (request.roots.len() > 1 || !self.state.is_late_for(reply, HAS_DEADLINES))
     }
 
     /// Whether a late document has a request, and the state has all replies that may have followed it.
@@ -129,8 +156,10 @@ impl AbsenceOperator<'_> {
         is_posted: bool,
     ) {
         let document = self.state.add_document(arrived);
+        // A request that opens no deadline may still be the twin of a reply.
+        let needs_requests = opens || arrived.witnesses.len() > 1;
         let is_needed = |watch_plan: &&WatchPlan| {
-            watch_plan.concerns_requests(arrived.witnesses.len()) || (opens && watch_plan.opens_absences())
+            watch_plan.concerns_requests(arrived.witnesses.len()) || (needs_requests && watch_plan.opens_absences())
         };
         for witness in &arrived.witnesses {
             if let Some(watch_plan) = population.watch_plan(witness.source).filter(is_needed) {

@@ -235,6 +235,9 @@ impl AbsenceOperator<'_> {
         query: &QueryKey,
         (key, right): (&[ValueId], Option<TupleId>),
     ) -> bool {
+        if case.matches.iter().any(RowMatch::is_late_request) {
+            return true;
+        }
         if self.state.possible_losses.is_empty() {
             return false;
         }
@@ -246,7 +249,8 @@ impl AbsenceOperator<'_> {
                 || self.state.has_doubt(population, case.shape, query, key, times.clone(), 0)
         };
         case.shape.right.pattern_nodes().any(|id| population.is_split(id))
-            || self.has_late_partner(population, case, query, &times)
+            || self.has_late_partner(population, case, &[], &times)
+            || self.state.may_lack_derived(population, query.right, &times)
             || (right.is_none() && may_lack_reply())
     }
 }

@@ -53,7 +53,7 @@ pub(crate) struct ReaderHistories {
 
 impl ReaderHistories {
     /// Returns `None` if no subscription names the stream.
-    fn longest(&mut self, population: &Population, stream: &str) -> Option<i64> {
+    pub(super) fn longest(&mut self, population: &Population, stream: &str) -> Option<i64> {
         self.sync_with(population);
         self.by_stream.get(stream).copied()
     }

@@ -6,6 +6,7 @@
 
 use crate::collections::number_sets::SetPool;
 use crate::extract::witnesses::Witness;
+use crate::plan::identity::stable_names::StableNames;
 use crate::plan::parts::OperandId;
 use crate::plan::patterns::bounds::Bound;
 use crate::plan::patterns::measures::Measure;
@@ -130,18 +131,20 @@ impl LostMeasures {
 impl State {
     /// Returns the subject under which to record the loss of a value at one binding of a witness.
     ///
-    /// Only the measures of that binding and of its ancestors count, and only those of split paths.
+    /// Only the measures of that binding and of its ancestors count. Outside split paths they count only
+    /// `with_thresholds`, because each distinct number needs a record of its own.
     pub(super) fn derive_subject(
         &mut self,
         population: &Population,
         (witness, binding): (&Witness<'_>, u32),
         subject: u64,
         until: i64,
+        with_thresholds: bool,
     ) -> u64 {
         let (mut measures, mut encoded) = (Vec::new(), Writer::default());
         for at in std::iter::successors(Some(binding), |at| (*at > 0).then(|| witness.bindings[*at as usize].parent)) {
             let id = witness.bindings[at as usize].pattern_node;
-            let node = population.parts().pattern_nodes.get(id).filter(|_| population.is_split(id));
+            let node = population.parts().pattern_nodes.get(id).filter(|_| with_thresholds || population.is_split(id));
             for operand in node.iter().flat_map(|node| node.operands.iter().copied()) {
                 let position =
                     witness.values.binary_search_by_key(&(operand, at), |value| (value.operand, value.binding));
@@ -152,7 +155,8 @@ impl State {
                         Measure::Among(set) => Measure::Among(self.values.sets.intern(&set)),
                         limit => limit,
                     };
-                    encoded.write_u32(operand);
+                    // A bucket keeps derived subjects across populations, which number their operands differently.
+                    encoded.bytes.extend(StableNames::new(population).operand(operand));
                     measure.write(&mut encoded);
                     measures.push((operand, measure));
                 }

@@ -148,12 +148,20 @@ impl MissedDocuments {
     /// All records, as a section of a saved state.
     pub(crate) fn save(&self) -> Writer {
         let mut writer = Writer::default();
-        for ((set, name), losses) in &self.readers {
-            [*set, *name].into_iter().for_each(|part| writer.write_u64(part));
-            writer.length(losses.len());
-            losses.iter().for_each(|record| record.write(&mut writer));
-        }
+        self.save_each().for_each(|(_, record)| writer.bytes.extend(record.bytes));
         writer
+    }
+
+    /// Each record as a section of its own, with the last watermark at which it matters.
+    pub(crate) fn save_each(&self) -> impl Iterator<Item = (i64, Writer)> {
+        let records = self.readers.iter().flat_map(|(name, losses)| losses.iter().map(move |record| (*name, record)));
+        records.map(|((set, name), record)| {
+            let mut writer = Writer::default();
+            [set, name].into_iter().for_each(|part| writer.write_u64(part));
+            writer.length(1);
+            record.write(&mut writer);
+            (record.until, writer)
+        })
     }
 
     pub(crate) fn restore(&mut self, reader: &mut Reader<'_>) -> Read<()> {
@@ -182,9 +190,10 @@ impl State {
                     (to, to.saturating_add(reader.history))
                 };
                 let (name, mut all) = (reader_name(&mut names, run[0].source, reader, false), Vec::new());
+                let with_thresholds = self.missed.readers.get(&name).map_or(0, PossibleLosses::len) < limit / 16;
                 for tuple in run {
                     for subject in subjects(population, tuple, reader).unwrap_or(vec![ALL_KEYS]) {
-                        all.push(self.derive_subject(population, (tuple, 0), subject, until));
+                        all.push(self.derive_subject(population, (tuple, 0), subject, until, with_thresholds));
                     }
                 }
                 self.missed.edit(name, |losses| {
@@ -197,6 +206,12 @@ impl State {
                 });
             }
         }
+        self.limit_missed();
+    }
+
+    /// Keeps the records of all readers within their share of the state.
+    pub(crate) fn limit_missed(&mut self) {
+        let share = self.settings.state_bytes / STATE_DIVISOR / RECORD_BYTES;
         if self.missed.record_count > share {
             self.missed.coarsen(share / 4 * 3);
         }
@@ -236,7 +251,7 @@ impl State {
                 .flat_map(|subject| self.lost_measures.subjects(population, subject, bounds))
                 .flat_map(|subject| records.overlapping(subject, times.clone()))
                 // For a reply, a record with a version belongs to another join with the same reader.
-                .any(|record| !*is_reply || record.version == u64::MAX)
+                .any(|record| record.version >= if *is_reply { u64::MAX } else { subscription.since })
         })
     }
 }

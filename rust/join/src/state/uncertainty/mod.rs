@@ -7,4 +7,5 @@ pub(crate) mod lost_measures;
 pub(crate) mod missed;
 pub(crate) mod possible_losses;
 pub(crate) mod ties;
+pub(crate) mod unpublished;
 pub(crate) mod unreadable;

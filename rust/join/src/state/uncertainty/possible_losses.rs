@@ -157,7 +157,15 @@ impl PossibleLosses {
 
     /// Adds a loss. If there are `limit` losses already, it is merged with the previous loss of its subject, or else
     /// the next.
-    pub(super) fn insert_within(&mut self, mut loss: PossibleLoss, limit: usize) {
+    pub(super) fn insert_within(&mut self, loss: PossibleLoss, limit: usize) {
+        let mut remainders = self.merge(loss, limit);
+        while let Some(remainder) = remainders.pop() {
+            remainders.extend(self.merge(remainder, limit));
+        }
+    }
+
+    /// Stores a loss in place of those that it overlaps. Returns the parts of any of them that have yet to be stored.
+    fn merge(&mut self, mut loss: PossibleLoss, limit: usize) -> Vec<PossibleLoss> {
         if self.by_subject.is_empty() || self.next_sweep == i64::MAX {
             self.next_sweep = loss.until;
         }
@@ -169,11 +177,21 @@ impl PossibleLosses {
                 (None, None) => {}
             }
         }
+        let mut remainders = Vec::new();
         while let Some(other) = self.find(loss.subject, loss.from..=loss.to) {
             self.by_subject.remove(&(other.subject, other.to));
-            loss = loss.spanning(other);
+            if other.version == loss.version || self.by_subject.len() >= limit / 4 {
+                loss = loss.spanning(other);
+            } else {
+                // Outside the overlap, the older loss must not affect the subscriptions that were registered since.
+                let (older, newer) = if other.version < loss.version { (other, loss) } else { (loss, other) };
+                remainders.extend((older.from < newer.from).then(|| PossibleLoss { to: newer.from - 1, ..older }));
+                remainders.extend((newer.to < older.to).then(|| PossibleLoss { from: newer.to + 1, ..older }));
+                loss = PossibleLoss { until: newer.until.max(older.until), ..newer };
+            }
         }
         self.by_subject.insert((loss.subject, loss.to), loss);
+        remainders
     }
 
     /// Removes expired losses. This scans all losses, so it runs only when those of the previous scan have expired.
@@ -210,7 +228,8 @@ impl State {
         is_state_limit: bool,
     ) {
         let until = time.saturating_add(population.longest_deadline_window().unwrap_or(0));
-        let subject = self.derive_subject(population, place, subject, until);
+        let with_thresholds = !is_state_limit && self.possible_losses.len() < MAX_PRECISE_LOSSES / 16;
+        let subject = self.derive_subject(population, place, subject, until, with_thresholds);
         self.record_possible_loss(population, subject, [time; 2], is_state_limit);
     }
 
