@@ -18,6 +18,7 @@ from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.fields import Fields
 from sardonyx.inputs import payloads
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.batches import BatchTables, DerivedMatches
 from sardonyx.joins.broker_clock import BrokerClock
@@ -280,6 +281,19 @@ class Batches:
                 found.letters += unnamed(chunk)
             found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))
         return found.report(count)
+
+    def publish_columns(
+        self, documents: DocumentColumns, ids: NotificationIds, shares: int
+    ) -> Iterator[tuple[DocumentColumns, MatchReport, PublishReport]]:
+        """Publish repaired documents in parts. Yields each part with its matches, and with what joins have caused."""
+        self._engine.has_joined = True
+        for start in range(0, len(documents), _PUBLISH_DOCUMENTS):
+            found, part = _Report(ids), documents[start : start + _PUBLISH_DOCUMENTS]
+            output = self._join(arrived := self._reception.receive(part, datetime.now(UTC)), False, None, shares)
+            matches, errors = self._repairer.advised(output.matched, arrived.payloads, arrived.texts)
+            found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, None, shares))
+            tables = payloads.collect([(0, (matches, errors))], {})
+            yield part, MatchReport(*tables, len(part), 0, timedelta(), 0), found.report(len(part))
 
     def publish_table(
         self, documents: pa.Table, ids: NotificationIds, threads: int | None, together: bool, with_uncertainty: bool

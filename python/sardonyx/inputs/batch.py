@@ -46,8 +46,8 @@ class DocumentBatch(Sequence[Document]):
         """The timestamps in microseconds, leaving out the undated documents."""
 
     @abstractmethod
-    def payload_bytes(self) -> int:
-        """The total length of the payloads."""
+    def payload_sizes(self) -> list[int]:
+        """The length of each payload."""
 
     @abstractmethod
     def has_distinct_ids(self) -> bool:
@@ -104,8 +104,8 @@ class DocumentList(list[Document], DocumentBatch):
     def known_times_us(self) -> list[int]:
         return [to_microseconds(document.timestamp) for document in self if document.timestamp is not None]
 
-    def payload_bytes(self) -> int:
-        return sum(len(document.payload or b"") for document in self)
+    def payload_sizes(self) -> list[int]:
+        return [len(document.payload or b"") for document in self]
 
     def has_distinct_ids(self) -> bool:
         return len({document.document_id for document in self}) == len(self)

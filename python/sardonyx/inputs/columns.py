@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.inputs.batch import DocumentBatch
+from sardonyx.inputs.batch import DocumentBatch, DocumentList
 from sardonyx.inputs.parsed import parse_batch, with_tree
 from sardonyx.model import Document, from_microseconds
 from sardonyx.settings import Limits
@@ -37,6 +37,9 @@ class DocumentColumns(DocumentBatch):
     trees: list[_core.Tree | None] | None = None
     facts: pa.RecordBatch | None = None
     """What the stream's profile has read, for `publishing.intake.columns`."""
+    originals: list[Document | None] | None = None
+    """The object behind each row that intake has read singly, such as a text in another encoding or a document from an
+    envelope. The columns hold what the store gets of it, and decide its timestamp and arrival."""
 
     def __len__(self) -> int:
         """How many documents there are."""
@@ -50,15 +53,28 @@ class DocumentColumns(DocumentBatch):
         """A document, or the columns of some."""
         if isinstance(rows, slice):
             columns = (self.ids[rows], self.payloads[rows], self.times_us[rows], self.stream, self.arrival)
-            return DocumentColumns(*columns, self.trees and self.trees[rows], self.facts and self.facts[rows])
+            return DocumentColumns(*columns, *(own and own[rows] for own in (self.trees, self.facts, self.originals)))
         row = range(len(self))[rows]
         return next(iter(self[row : row + 1]))
 
     def __iter__(self) -> Iterator[Document]:
         """The documents as objects."""
-        rows = (self.ids.to_pylist(), self.payloads, self.timestamps(), self.trees or repeat(None, len(self)))
-        for name, payload, moment, tree in zip(*rows, strict=True):
-            yield Document(name, with_tree(payload.as_py(), tree), self.stream, moment, arrival=self.arrival)
+        rows = (self.ids.to_pylist(), self.given_payloads(), self.timestamps(), self.originals or repeat(None))
+        for name, payload, moment, original in zip(*rows, strict=False):
+            if original is None:
+                yield Document(name, payload, self.stream, moment, arrival=self.arrival)
+            else:
+                yield replace(original, timestamp=moment, arrival=self.arrival)
+
+    @property
+    def has_originals(self) -> bool:
+        """Whether a parser needs the `given_payloads`, since the column may differ from them."""
+        return any(self.originals or ())
+
+    def given_payloads(self) -> Iterator[bytes | str | None]:
+        """The payloads as objects, with their trees."""
+        rows = zip(self.payloads, self.trees or repeat(None), self.originals or repeat(None), strict=False)
+        return (original.payload if original else with_tree(payload.as_py(), tree) for payload, tree, original in rows)
 
     def document_ids(self) -> list[str]:
         return list(self.ids.to_pylist())
@@ -69,8 +85,8 @@ class DocumentColumns(DocumentBatch):
     def known_times_us(self) -> list[int]:
         return list(self.times_us.drop_null().to_pylist())
 
-    def payload_bytes(self) -> int:
-        return pc.sum(self.sizes()).as_py() or 0
+    def payload_sizes(self) -> list[int]:
+        return list(self.sizes().to_pylist())
 
     def has_distinct_ids(self) -> bool:
         return len(self.ids.unique()) == len(self)
@@ -91,13 +107,19 @@ class DocumentColumns(DocumentBatch):
         is_invalid = pc.or_(pc.greater(pc.binary_length(self.ids), id_bytes), pc.match_substring(self.ids, "\0"))
         if document_bytes is not None:
             is_invalid = pc.or_(is_invalid, pc.greater(self.sizes(), document_bytes))
+        if self.originals:
+            is_invalid = pc.or_(is_invalid, list(map(bool, self.originals)))
         return self.filter(is_invalid) if is_invalid.true_count else ()
 
     def with_arrival(self, arrival: datetime) -> DocumentColumns:
         return replace(self, arrival=self.arrival or arrival)
 
     def with_trees(self, limits: Limits) -> DocumentColumns:
-        return self if self.trees is not None else replace(self, trees=parse_batch(self.payloads, limits))
+        if self.trees is not None:
+            return self
+        originals = self.originals and [own and DocumentList([own]).with_trees(limits)[0] for own in self.originals]
+        payloads = pc.if_else(list(map(bool, originals)), None, self.payloads) if originals else self.payloads
+        return replace(self, trees=parse_batch(payloads, limits), originals=originals)
 
     def without_timestamps(self, streams: Collection[str | None]) -> DocumentColumns:
         return replace(self, times_us=pa.nulls(len(self), pa.int64())) if self.stream in streams else self
@@ -106,8 +128,9 @@ class DocumentColumns(DocumentBatch):
         """Some of the documents."""
         ids, payloads, times_us = (each.filter(is_kept) for each in (self.ids, self.payloads, self.times_us))
         trees = self.trees and list(compress(self.trees, is_kept.to_pylist()))
+        originals = self.originals and list(compress(self.originals, is_kept.to_pylist()))
         facts = self.facts and self.facts.filter(is_kept)
-        return DocumentColumns(ids, payloads, times_us, self.stream, self.arrival, trees, facts)
+        return DocumentColumns(ids, payloads, times_us, self.stream, self.arrival, trees, facts, originals)
 
     def have_ids(self, ids: Collection[str]) -> pa.BooleanArray:
         """Whether the id of each document is one of some."""

@@ -266,6 +266,8 @@ def many(
     """
     if isinstance(documents, DocumentColumns):
         streams = [documents.stream] * len(documents) if streams is None else streams
+        if documents.has_originals:
+            return many(list(documents.given_payloads()), streams, documents.arrival or arrival)
         batch = many(documents.payloads, streams, documents.arrival or arrival)
         return replace(batch, parts=tuple(replace(each, trees=documents.trees) for each in batch.parts))
     now = arrival if isinstance(arrival, datetime) else datetime.now(UTC)

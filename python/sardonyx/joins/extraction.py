@@ -84,6 +84,6 @@ def with_tree_for_time(settings: BrokerSettings, document: Document) -> Document
 
 def _columns(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array, pa.Array, pa.Array, pa.Array | None]:
     """As `Arrived.columns`, but without ids and without arrival times."""
-    payloads, texts = payloads_of(documents)
+    payloads, texts = payloads_of([each.payload for each in documents])
     times = pa.array([each.timestamp and to_microseconds(each.timestamp) for each in documents], pa.int64())
     return payloads, pa.repeat("", len(documents)), times, pa.array([d.stream for d in documents], pa.string()), texts

@@ -13,6 +13,7 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import EncodingError
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.parsed import trees_of
 from sardonyx.inputs.payloads import arrivals_us, payload_array, single
 from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
@@ -72,6 +73,8 @@ class Reception:
 
     def receive(self, documents: Sequence[Document], now: datetime) -> Arrived:
         """Convert documents; those without an arrival arrive `now`."""
+        if isinstance(documents, DocumentColumns):
+            return self._receive_columns(documents, to_microseconds(documents.arrival or now))
         times = [d.timestamp and to_microseconds(d.timestamp) for d in documents]
         if self._is_replay or None in times:
             each = [self._arrives(d.timestamp is not None, d.arrival) for d in documents]
@@ -81,7 +84,7 @@ class Reception:
             arrivals = pa.array(each, pa.int64())
         else:
             arrivals = self._arrives(True)
-        payloads, texts = payloads_of(documents)
+        payloads, texts = payloads_of([d.payload for d in documents])
         streams = [d.stream for d in documents]
         return Arrived(
             payloads,
@@ -93,6 +96,22 @@ class Reception:
             arrivals_us([d.arrival for d in documents], now),
             trees_of([d.payload for d in documents]),
         )
+
+    def _receive_columns(self, documents: DocumentColumns, now_us: int) -> Arrived:
+        streams = pa.repeat(pa.scalar(documents.stream, pa.string()), len(documents))
+        columns = [
+            documents.payloads,
+            documents.ids.cast(pa.string()),
+            documents.times_us,
+            streams,
+            pa.nulls(len(streams)),
+        ]
+        arrived = self.receive_table(pa.table(columns, ["payload", "document_id", "timestamp", "stream", "arrival"]))
+        payloads, texts, trees = documents.payloads, None, documents.trees
+        if documents.has_originals:
+            given = list(documents.given_payloads())
+            (payloads, texts), trees = payloads_of(given), trees_of(given)
+        return arrived._replace(payloads=payloads, texts=texts, now_us=now_us, trees=trees)
 
     def receive_table(self, documents: pa.Table) -> Arrived:
         """Convert rows of `document_columns`; those without an arrival arrive now."""
@@ -129,12 +148,11 @@ def is_too_far_ahead(settings: JoinSettings, stream: str | None, ahead_us: int) 
     return ahead_us > microseconds(settings.ahead if own is None else own)
 
 
-def payloads_of(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array | None]:
+def payloads_of(payloads: Sequence[bytes | str | None]) -> tuple[pa.Array, pa.Array | None]:
     """Documents as the core's state of joins takes them: those given as bytes, and beside them those given as text.
 
     Text that is not Unicode is in neither.
     """
-    payloads = [d.payload for d in documents]
     if not any(issubclass(each, str) for each in set(map(type, payloads))):
         return pa.array(payloads, pa.large_binary()), None
     binary = pa.array([None if isinstance(each, str) else each for each in payloads], pa.large_binary())

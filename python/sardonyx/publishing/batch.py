@@ -97,8 +97,10 @@ class ColumnBatch(Batch):
 
     documents: DocumentColumns
 
-    def __init__(self, documents: DocumentColumns, profile_of: ProfileOf) -> None:
-        self._profile_of, self.documents = profile_of, documents.with_arrival(datetime.now(UTC))
+    def __init__(self, documents: DocumentColumns, profile_of: ProfileOf, limits: Limits) -> None:
+        originals = [own and incoming(own, profile_of(own.stream), limits) for own in documents.originals or ()]
+        self._profile_of = profile_of
+        self.documents = replace(documents, originals=originals).with_arrival(datetime.now(UTC))
 
     def publish(
         self, transaction: Transaction, match: Matcher, references: References, recipients: Recipients

@@ -44,13 +44,13 @@ def arrival_setting(streams: Streams, stream: str) -> str:
 
 def with_clock_advice(streams: Streams, documents: Sequence[Document], matches: Matches) -> Matches:
     """Name the service's settings in the dead letters of untimely documents: `clock` if a profile's date is late."""
-    untimely = {letter.document_id for letter in matches.letters if letter.kind in _UNTIMELY}
+    untimely = {letter.document_id or "" for letter in matches.letters if letter.kind in _UNTIMELY}
     if not untimely:
         return matches
     stream_by_id = {
         document.document_id: document.stream
-        for document in documents
-        if document.document_id in untimely and _has_profile_date(streams, document)
+        for document in as_batch(documents).among(untimely)
+        if _has_profile_date(streams, document)
     }
 
     def advised(letter: DeadLetter) -> DeadLetter:

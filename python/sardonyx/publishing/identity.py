@@ -33,6 +33,7 @@ __all__ = [
     "has_content_of",
     "has_stated_id",
     "incoming",
+    "longer_id",
     "shortened",
     "was_wrapped",
 ]
@@ -150,7 +151,7 @@ def disambiguate(documents: Sequence[Document], profile_of: ProfileOf, holders: 
         names, longer = {each.former_id or each.document_id for each in own.values()}, {}
         if profile is not None and (profile.document.sender or profile.document.qualifiers):
             suffix = cache(fingerprint)  # a batch has few senders
-            longer = {at: f"{_stem(each.document_id)}~{suffix(_origin(each.facts))}" for at, each in own.items()}
+            longer = {at: longer_id(each, suffix) for at, each in own.items()}
             names.update(longer.values(), (each.document_id for each in own.values()))
         taken = holders(stream, names)
         for at, document in enumerate(documents):
@@ -176,8 +177,10 @@ def has_content_of(known: Document, document: Document) -> bool:
     return as_bytes(known.payload) in forms(as_bytes(document.payload))
 
 
-def _stem(name: str) -> str:
-    return name if len(name.encode()) <= LONGEST_STEM else fingerprint(name)
+def longer_id(document: Incoming, suffix: Callable[[str], str] = fingerprint) -> str:
+    """The id that a document gets if its stated id belongs to another sender or type."""
+    name = document.document_id
+    return f"{name if len(name.encode()) <= LONGEST_STEM else fingerprint(name)}~{suffix(_origin(document.facts))}"
 
 
 def _unique_id(

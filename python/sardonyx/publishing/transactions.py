@@ -74,7 +74,7 @@ class Transactions:
             # With trees, one parse serves matching and `once_per`.
             return arrived(documents.with_trees(limits) if population.once.by_id else documents)
         if isinstance(documents, DocumentColumns) and documents.facts is not None:
-            return ColumnBatch(documents, population.profile)
+            return ColumnBatch(documents, population.profile, limits)
         return Batch(documents, population.profile, limits)
 
     @contextmanager

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import chain, groupby
 from typing import overload
 
 import pyarrow.compute as pc
@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.records import Published
 
-__all__ = ["PublishedColumns", "by_form", "concatenated", "has_notified", "last_number", "parts_of"]
+__all__ = ["PublishedColumns", "by_form", "concatenated", "has_notified", "last_number", "parts_of", "with_rows"]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -74,17 +74,26 @@ class _Parts(Sequence[Published]):
 
 
 def concatenated(sequences: Iterable[Sequence[Published]]) -> Sequence[Published]:
-    """Some outcomes one after another; those that are in Arrow stay there."""
-    parts = [part for each in sequences for part in parts_of(each) if part]
-    if len(parts) == 1:
-        return parts[0]
-    objects, columns = by_form(whole := _Parts(parts))
-    return whole if columns else objects
+    """Some outcomes one after another. Those in Arrow stay there, and the objects between them become one list."""
+    parts: list[Sequence[Published]] = []
+    for kind, group in groupby((part for each in sequences for part in parts_of(each) if part), type):
+        if kind is PublishedColumns:
+            parts += group
+        else:
+            parts.append(list(chain.from_iterable(group)))
+    return _Parts(parts) if len(parts) > 1 else next(iter(parts), [])
 
 
 def parts_of(published: Sequence[Published]) -> Sequence[Sequence[Published]]:
     """The `PublishedColumns` and the objects of which some outcomes consist, in their order."""
     return published.parts if isinstance(published, _Parts) else (published,)
+
+
+def with_rows(published: Sequence[Published]) -> Iterator[tuple[slice, Sequence[Published]]]:
+    """Each of the `parts_of` some outcomes, after the positions that it has among them."""
+    end = 0
+    for part in parts_of(published):
+        yield slice(end, end := end + len(part)), part
 
 
 def by_form(published: Sequence[Published]) -> tuple[list[Published], list[PublishedColumns]]:

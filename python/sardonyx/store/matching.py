@@ -52,6 +52,8 @@ class Matches:
     """The advances that made these matches, before any of the documents."""
     columns: FanOutColumns | None = None
     """Holds `ids` and `results` in Arrow, until either is used."""
+    is_joined: bool = False
+    """Whether joins got the documents in the pass that found `ids`, which then precede `notifications` in the log."""
 
     @property
     def ids(self) -> dict[str, Sequence[str]]:
@@ -88,6 +90,11 @@ class Matches:
         Once the matches have the `size` of `size_limit`, the other documents are `postponed`.
         """
         report = broker._batches.match(documents, None, None, None, broker.index.view(), shares, size_limit=size_limit)
+        return cls.of_matched(documents, report)
+
+    @classmethod
+    def of_matched(cls, documents: Sequence[Document], report: MatchReport) -> Matches:
+        """The content of a report about the first of some documents. The others are `postponed`."""
         count = report.documents
         if isinstance(documents, DocumentColumns) and _suits_columns(report):
             columns = FanOutColumns.of(documents.ids[:count], sorted_matches(report.matches))
@@ -109,6 +116,7 @@ class Matches:
 
     def mark_earlier(self, broker: Broker, documents: Sequence[Document]) -> None:
         """Fill `earlier`, given the documents that the broker's joins were given."""
+        documents = as_batch(documents).among({each.document_id for each in self.notifications if each.documents})
         streams, read_by = {each.document_id: each.stream for each in documents}, cache(broker.index.last_block_stream)
         for each in (each for each in self.notifications if each.documents):
             if each.document_id not in streams or read_by(each.subscription_id) not in (
@@ -133,6 +141,7 @@ class Matches:
     def extend(self, other: Matches) -> None:
         """Add the matches of other documents, or the complete notifications of other subscriptions."""
         self.earlier |= other.earlier
+        self.is_joined |= other.is_joined
         if other.columns is not None and not self._ids:
             parts = [other.columns] if self.columns is None else [self.columns, other.columns]
             self.columns = FanOutColumns.concatenated(parts)
@@ -177,6 +186,14 @@ class BrokerMatcher:
         """
         broker = self._broker
         if self._joins and broker.index.view().joins:
+            if isinstance(documents, DocumentColumns) and size_limit is None:
+                found = Matches(is_joined=True)
+                for part, matched, joined in broker._batches.publish_columns(
+                    documents, broker.notification_ids, shares
+                ):
+                    found.extend(Matches.of_matched(part, matched))
+                    found.extend(Matches.of(joined))
+                return found
             some = documents if size_limit is None else documents[: documents_at_once(shares)]
             found = Matches.of(broker.publish_many(some, shares=shares))
             found.postponed = len(documents) - len(some)

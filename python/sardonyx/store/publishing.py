@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import groupby
 from typing import NamedTuple
 
@@ -183,13 +184,11 @@ class Transaction(NamedTuple):
             letters = letters if allowance is None else allowance.admit_letters(connection, letters)
         backlog = Backlog.read(connection)
         waiting: Collection[int] = numbers.values() if is_new else ()
-        if (fan_outs := self._notify_columns(new, numbers, matches, backlog)) is None:
-            new = DocumentList(new)
-            notifying: Sequence[Document] = new
-            if self.policy.backlog_of is not None and any(map(self.policy.backlog_of, new)):
-                notifying = self._withhold(new, numbers, matches, self.policy.backlog_of)
-                waiting = [numbers[each.document_id] for each in notifying]
-            notified = self._notify(notifying, numbers, matches, backlog, letters)
+        notifying, backlog_of = new, self.policy.backlog_of
+        if backlog_of is not None and isinstance(new, DocumentList) and any(map(backlog_of, new)):
+            notifying = DocumentList(self._withhold(new, numbers, matches, backlog_of))
+            waiting = [numbers[each.document_id] for each in notifying]
+        notified, fan_outs = self._notify(notifying, numbers, matches, backlog, letters)
         undecided: dict[str, list[DeadLetter]] = {}
         if letters:
             for letter in letters:
@@ -198,10 +197,10 @@ class Transaction(NamedTuple):
             write_letters(connection, numbered, with_ids=True)
         let_wait(connection, waiting, self.version, backlog.shortest_delay)
         if fan_outs is not None:
-            if not undecided:
+            if not (undecided or notified):
                 return fan_outs
             has_letters = pc.is_in(fan_outs.document_ids, pa.array(list(undecided), pa.large_string()))
-            notified = {name: tuple(ids) for _, name, ids in fan_outs.filter(has_letters)}
+            notified |= {name: tuple(ids) for _, name, ids in fan_outs.filter(has_letters)}
             new, fan_outs = new.among(notified), fan_outs.filter(pc.invert(has_letters))
         for document in new:
             name = document.document_id
@@ -210,17 +209,13 @@ class Transaction(NamedTuple):
         return fan_outs
 
     def _notify_columns(
-        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog
+        self, new: DocumentBatch, numbers: Mapping[str, int], fan_outs: FanOutColumns | None, backlog: Backlog
     ) -> FanOutColumns | None:
-        """As `_notify`, if the matches are in Arrow and all are written as they are; otherwise it does nothing."""
-        policy, fan_outs = self.policy, found.columns
-        if fan_outs is None or not isinstance(new, DocumentColumns) or found.notifications or found.derived:
+        """Write matches that are in Arrow, if all are written as they are; otherwise do nothing, and return None."""
+        policy = self.policy
+        if fan_outs is None or not isinstance(new, DocumentColumns):
             return None
         if is_careful() or (fan_outs.has_results and charset_of(self.connection.dialect).is_limited):
-            return None
-        if found.letters:  # unreadable documents are withdrawn
-            fan_outs = fan_outs.filter(pc.is_in(fan_outs.document_ids, new.ids))
-        if not fan_outs.document_ids.equals(new.ids):  # a join came or went, and the documents that met it are missing
             return None
         may_select = policy.select is not None or policy.keys_of is not None
         if may_select and policy.has_rule(fan_outs.subscription_ids.flatten()):
@@ -281,10 +276,10 @@ class Transaction(NamedTuple):
         return None
 
     def _notify(
-        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog,
+        self, new: DocumentBatch, numbers: Mapping[str, int], found: Matches, backlog: Backlog,
         letters: list[DeadLetter],
-    ) -> dict[str, tuple[str, ...]]:  # fmt: skip
-        """Write the notifications in the order of their documents; returns the recipients of each.
+    ) -> tuple[dict[str, tuple[str, ...]], FanOutColumns | None]:  # fmt: skip
+        """Write the notifications in the order of their documents. Returns the recipients, by id or in Arrow.
 
         Those that time or a derived document has caused come last. Those that the allowance refuses are added to
         `letters`.
@@ -293,6 +288,21 @@ class Transaction(NamedTuple):
             self.policy.describe(found.notifications, numbers, letters, found.earlier) if found.notifications else {}
         )
         caused = _by_cause(found.notifications, numbers, timed) if found.notifications else {}
+        notified: dict[str, tuple[str, ...]] = {}
+        written: list[FanOutColumns] = []
+        for position, (part, own, is_plain) in enumerate(_parts(new, found, caused)):
+            backlog = Backlog.read(self.connection) if position else backlog
+            if is_plain and (fan_outs := self._notify_columns(part, numbers, own.columns, backlog)):
+                written.append(fan_outs)
+            else:
+                notified |= self._notify_objects(part, numbers, own, backlog, letters, caused, timed)
+        return notified, FanOutColumns.concatenated(written) if written else None
+
+    def _notify_objects(
+        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog,
+        letters: list[DeadLetter], caused: _ByCause, timed: _Timed,
+    ) -> dict[str, tuple[str, ...]]:  # fmt: skip
+        """As `_notify`, for one of its `_parts`."""
         notified: dict[str, tuple[str, ...]] = {}
         rows: list[Row] = []
         fan_outs: list[FanOut] = []
@@ -303,8 +313,10 @@ class Transaction(NamedTuple):
             name = document.document_id
             results = found.results.get(name)
             if complete or results:
-                complete += [(number, name, each, results.get(each) if results else None, None) for each in ids]
-                own = self._admitted(document.stream, complete, letters)
+                plain: list[Row] = [(number, name, each, results.get(each) if results else None, None) for each in ids]
+                own = self._admitted(
+                    document.stream, plain + complete if found.is_joined else complete + plain, letters
+                )
                 _add(own, rows, fan_outs)
                 notified[name] = tuple(row[2] for row in own)
                 continue
@@ -313,7 +325,7 @@ class Transaction(NamedTuple):
             notified[name] = tuple(ids)
             if ids:
                 fan_outs.append(FanOut(number, name, ids))
-        if None in caused:
+        if None in caused and found.notifications:
             own = self._admitted_others(self._other_rows(caused[None], numbers, found.earlier, timed), found, letters)
             _add(own, rows, fan_outs)
             told = {row[1] for row in own}
@@ -400,6 +412,24 @@ class Transaction(NamedTuple):
         made_by |= {each.notification_id: numbers[name] for name in numbers for each in caused.get(name, ())}
         last = max(numbers.values(), default=None)  # stands in where a derived document led to another
         write_derived(self.connection, derived, {it.document_id: made_by.get(it.document_id, last) for it in derived})
+
+
+def _parts(new: DocumentBatch, found: Matches, caused: _ByCause) -> Iterator[tuple[DocumentBatch, Matches, bool]]:
+    """Documents and their matches in parts. True marks a part in Arrow that has caused no complete notification.
+
+    Only the last part can have `Matches.notifications`, and then writes those that no new document has caused.
+    """
+    if (columns := found.columns) is not None and isinstance(new, DocumentColumns):
+        if found.letters:  # unreadable documents are withdrawn
+            columns = columns.filter(pc.is_in(columns.document_ids, new.ids))
+        if columns.document_ids.equals(new.ids):  # some are missing if a join came or went meanwhile
+            causes = new.positions_of([*filter(None, caused)]) if caused else ()
+            for rows, is_plain in stretches(len(new), causes) if causes else [(slice(None), bool(new))]:
+                yield new[rows], replace(found, columns=columns[rows], notifications=()), is_plain
+            if None in caused:
+                yield DocumentList(), found, False
+            return
+    yield new, found, False
 
 
 def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int], timed: _Timed) -> _ByCause:

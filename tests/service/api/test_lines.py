@@ -72,7 +72,7 @@ def test_columns_have_the_documents_of_the_lines_or_leave_them_alone() -> None:
             at = draw.randrange(len(line) + 1)
             line = line[:at] + draw.choice(["", *'"\\{},: u+d\n\t\r', r"\ud800"]) + line[at + draw.randrange(2) :]
         body = f'{{"payload": "<b/>"}}\r\n \n{line}'.encode()
-        if (columns := read_columns(body, "s", 10)) is not None:
+        if (columns := read_columns(body, "s", 10)) is not None and not columns.payloads.null_count:
             lines = [replace(each, payload=as_bytes(each.payload)) for each in read_lines(body, "s", 1000)]
             columns = identified(columns, are_events=False, retry_key=None)
             assert list(columns) == [replace(it, document_id=it.document_id or content_id(it.payload)) for it in lines]
@@ -80,5 +80,6 @@ def test_columns_have_the_documents_of_the_lines_or_leave_them_alone() -> None:
     assert 1200 < taken < 2200
     assert read_columns(b'{"payload": "<a/>"}\n' * 3, "s", 2) is None
     assert read_columns(b'{"payload": "<a/>", "payload": "<b/>"}', "s", 2) is None
-    assert read_columns(b"""{"payload": "<?xml version='1.0' encoding='latin1'?><a/>"}""", "s", 2) is None
+    body = b"""{"payload": "<?xml version='1.0' encoding='latin1'?><a/>"}\n{"payload": "<b/>"}"""
+    assert read_columns(body, "s", 2).payloads.to_pylist() == [None, b"<b/>"]
     assert read_columns(json.dumps({"payload": "<a/>", "document_id": "x" * 2**21}).encode(), "s", 2) is None

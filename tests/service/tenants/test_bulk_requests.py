@@ -3,6 +3,8 @@
 import asyncio
 import json
 import re
+from copy import deepcopy
+from datetime import timedelta
 
 import pyarrow as pa
 import pytest
@@ -10,6 +12,7 @@ import sqlalchemy as sa
 
 from sardonyx import Broker, Document, _core
 from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.notification_ids import notification_id
 from sardonyx.publishing.intake.columns import identified
 from sardonyx.service.api import uploads
 from sardonyx.service.api.lines import read_columns
@@ -94,6 +97,8 @@ def stored(site):
             for table, names in wanted.items()
         ]
         rows.append(sorted(connection.scalars(sa.select(tables.waiting_document.c.document))))
+    if site.service.stages.publishing.has_joins:  # objects then store the ids that readers would compute
+        rows[1] = [(*row[:-1], row.notification_id or notification_id(*row[1:3])) for row in rows[1]]
     counted = r"^sardonyx_(?:documents|notifications)_total.*"
     return rows, sorted(re.findall(counted, site.operator.get("/metrics"), re.MULTILINE))
 
@@ -277,7 +282,6 @@ def test_a_join_that_comes_after_a_profile_has_read_the_ids(site, monkeypatch, i
         monkeypatch.setattr(type(stages.publishing.deadlines), "is_crowded", True)
     else:
         operator.subscribe("join", JOIN, language="xscl")
-        monkeypatch.setattr(stages.intake, "takes_columns", lambda _: True)
     assert post(operator, invoices(0, 70))[5]["document_id"].startswith("No. 5~")
 
 
@@ -304,6 +308,114 @@ def test_events_and_a_tenant_that_publishes(site, request, monkeypatch, made):
     assert [each["subscriptions"] for each in first[2:5]] == [["odd"], [], ["copy", "odd", "same"]]
     assert [(it["document_id"], it["duplicate"]) for it in again] == [(it["document_id"], True) for it in first]
     assert objects[0] < 20 < 200 < objects[1]
+
+
+LATIN = "<?xml version='1.0' encoding='latin1'?>"
+PAIRS = "shop/order[@id->a] FOLLOWED BY{a = b, 1 h} shop/ship[@order->b]"
+
+
+@on_both
+@pytest.mark.parametrize("setting", ["plain", "repair", "events", "once_per", "join"])
+@pytest.mark.combinations_in_soak
+def test_unusual_lines_leave_the_others_in_arrow(site, request, monkeypatch, made, setting):
+    odd = [
+        f"{LATIN}<o>é</o>",
+        f"{LATIN}<o>é & </p>",
+        f"{LATIN}<o>{'x' * 49_960}</o>",  # too large only with its declaration
+        "\ufeff<o>é</o>",
+        '{"o": "é"}',
+        "",
+        {"document_id": "no payload", "payload": None},
+        {"document_id": "dated", "payload": "<?pi?><o/>", "timestamp": "2020-01-01"},
+    ]
+    rows, costs = [f"<o n='{n}'/>" for n in range(1000)], []
+    rows[0:800:100], clock = odd, SimulatedClock()
+
+    def run(site):
+        limits = {"document_bytes": 50_000, "repair": setting == "repair", "json_documents": True}
+        streams = {"shop": {"events": setting == "events"}}
+        operator = site.start(deepcopy(clock), streams=streams, broker={"limits": limits})
+        operator.subscribe("accent", "//o[. = 'é']")
+        if setting == "once_per":
+            operator.subscribe("rare", "/p", once_per="/p")
+        if setting == "join":
+            operator.subscribe("pairs", PAIRS, language="xscl")
+        made.clear()
+        before = _core.parse_count()
+        answer = post(operator, rows, **{"Idempotency-Key": "first"})
+        costs.append((len(made), _core.parse_count() - before))
+        return [answer, post(operator, rows, **{"Idempotency-Key": "first"})]
+
+    first, _ = on_both_paths(site, request, monkeypatch, run)
+    assert [n for n, answer in enumerate(first) if answer.get("subscriptions")] == [0, 300, 400]
+    (objects, parses), (as_objects, parses_of_objects) = costs
+    assert objects < 100 < 2000 < as_objects
+    assert parses <= parses_of_objects
+
+
+@on_both
+def test_envelopes_leave_the_others_in_arrow(site, request, monkeypatch, made):
+    objects = []
+
+    def run(site):
+        operator = site.start(SimulatedClock(), streams={"shop": {"profile": "ubl", "unwrap": True}})
+        operator.subscribe("all", "/*")
+        two = sbdh(invoice("No. 400", "another") + invoice("second"))
+        named = {"document_id": "own", "payload": sbdh(invoice("a") + invoice("b"))}
+        made.clear()
+        answer = post(operator, invoices(0, 500, n0=two, n200=LATIN + invoice("é"), n201=named, n499=sbdh("<a>")))
+        objects.append(len(made))
+        records = "".join(invoices(1000, 200, n1100=sbdh(invoice("c") + invoice("d"))))
+        return [
+            without_generations(own)
+            for own in (answer, operator.ok("POST", f"{PATH}?record=/all/*", f"<all>{records}</all>"))
+        ]
+
+    def without_generations(answers):
+        for answer in answers:
+            for inner in answer.get("documents", ()):
+                del inner["generation"]
+        return answers
+
+    of_lines, of_records = on_both_paths(site, request, monkeypatch, run)
+    assert [answer["document_id"] for answer in of_lines[0]["documents"]] == ["No. 400", "second"]
+    assert of_lines[400]["document_id"].startswith("No. 400~")
+    assert [len(answer.get("documents", "1")) for answer in of_records] == [1] * 100 + [2] + [1] * 99
+    assert objects[0] < 50 < 1000 < objects[1]
+
+
+@on_both
+@pytest.mark.parametrize("owners", [["operator"], ["tenant"], ["operator", "idle tenant"], ["operator", "tenant"]])
+@pytest.mark.combinations_in_soak
+def test_joins_leave_the_other_documents_in_arrow(site, request, monkeypatch, made, owners):
+    rows, objects = [f"<o n='{n}'/>" for n in range(1200)], []
+    late = {"payload": "<order id='3'/>", "timestamp": "2020-01-01"}
+    rows[100:800:100] = ["<order id='1'/>", "<ship order='1'/>", "<o>", f"{LATIN}<order id='é'/>", "<p/>", late, "<q/>"]
+    rows[-1] = "<ship order='é'/>"
+    clock, later = SimulatedClock(), SimulatedClock()
+    later._now += timedelta(seconds=1)
+
+    def run(site):
+        operator = site.start(deepcopy(clock), streams={"shop": {}})
+        users = {owner: operator if owner == "operator" else site.tenant("acme") for owner in owners}
+        for owner, user in users.items():
+            user.load([{"id": "a", "query": "/*[not(@n mod 50)]"}, {"id": "z", "query": "/ship"}])
+            if owner != "idle tenant":
+                user.subscribe("pairs", f"{PAIRS} PUBLISH shipped", language="xscl")
+        made.clear()
+        answers = [post(operator, rows)]
+        objects.append(len(made))
+        answers.append(post(operator, [*(f"<r n='{n}'/>" for n in range(100)), rows[0], rows[100]]))
+        site.start(deepcopy(later), streams={"shop": {}})
+        answers.append(post(site.operator, ["<ship order='1' again=''/>"]))
+        log = site.operator.get("/v1/notifications?limit=1000")
+        return [*answers, tuple((entry["number"], entry["notification_id"]) for entry in log)]
+
+    first, repeated, (restarted,), _ = on_both_paths(site, request, monkeypatch, run)
+    assert [n for n, answer in enumerate(first) if "pairs" in str(answer.get("subscriptions"))] == [200, 1199]
+    assert [n for n, answer in enumerate(repeated) if "warning" in answer] == [101]
+    assert "pairs" in str(restarted["subscriptions"])
+    assert objects[0] < 100 < 2400 < objects[1] or owners == ["operator", "tenant"]
 
 
 def test_events_without_a_key_are_never_duplicates(site):

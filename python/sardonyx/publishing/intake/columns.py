@@ -3,23 +3,27 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import chain
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx._core import concatenated, content_ids
 from sardonyx.inputs.columns import DocumentColumns, stretches
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.items import numbers
-from sardonyx.model import Document
+from sardonyx.model import Document, to_microseconds
 from sardonyx.profiles import Profile
 from sardonyx.profiles.columns import stated_ids
-from sardonyx.publishing.identity import LONGEST_STEM, Incoming, ProfileOf, facts_of, fingerprint
+from sardonyx.publishing.identity import LONGEST_STEM, Incoming, ProfileOf, facts_of, fingerprint, longer_id
 from sardonyx.publishing.references import References
 from sardonyx.settings import Limits
 
-__all__ = ["as_objects", "identified", "undisputed_parts", "with_stated_ids"]
+__all__ = ["as_objects", "identified", "undisputed_parts", "with_originals", "with_stated_ids"]
 
 
 def identified(documents: DocumentColumns, *, are_events: bool, retry_key: str | None) -> DocumentColumns:
@@ -31,7 +35,7 @@ def identified(documents: DocumentColumns, *, are_events: bool, retry_key: str |
         digits = pa.py_buffer(secrets.token_hex(16 * count).encode())
         names = pa.Array.from_buffers(pa.binary(32), count, [None, digits]).cast(pa.large_binary())
     else:
-        names = content_ids(documents.payloads.filter(is_unnamed))
+        names = content_ids(documents.payloads.filter(is_unnamed)).fill_null("")
         if are_events:
             rows = numbers(0, len(documents)).filter(is_unnamed).cast(pa.large_string())
             keys = concatenated([f"{retry_key}\n", rows, "\n", names.cast(pa.large_string())])
@@ -46,7 +50,7 @@ def with_stated_ids(
     documents = documents.with_trees(limits)
     stated = stated_ids(profile, documents.payloads, documents.trees or ())
     is_read = pc.and_(is_unnamed, pc.less_equal(documents.sizes(), limits.document_bytes))
-    has_stated_id = pc.and_(is_read, stated.ids.is_valid())
+    has_stated_id = pc.and_kleene(is_read, stated.ids.is_valid())
     ids, origins = pc.if_else(has_stated_id, stated.ids, documents.ids), pc.dictionary_encode(stated.origins)
     suffixes = pa.array(map(fingerprint, origins.dictionary.to_pylist()), pa.large_string()).take(origins.indices)
     facts = {
@@ -55,6 +59,39 @@ def with_stated_ids(
         "is_recognised": stated.is_recognised,
     }
     return replace(documents, ids=ids, facts=pa.record_batch(facts))
+
+
+def with_originals(documents: DocumentColumns, by_row: Mapping[int, Sequence[Document]]) -> DocumentColumns:
+    """Replace some rows, given in ascending order, by the documents that `Reader.read` has made of each."""
+
+    def pieces(column: Any, value_of: Callable[[Document], object]) -> Iterator[Any]:
+        start = 0
+        for row, originals in by_row.items():
+            yield from (column[start:row], list(map(value_of, originals)))
+            start = row + 1
+        yield column[start:]
+
+    def merged(column: pa.Array, value_of: Callable[[Document], object]) -> pa.Array:
+        return pa.concat_arrays([pa.array(piece, column.type) for piece in pieces(column, value_of)])
+
+    if (facts := documents.facts) is not None:
+        facts = pa.record_batch({name: merged(facts[name], partial(_fact, name)) for name in facts.schema.names})
+    return replace(
+        documents,
+        ids=merged(documents.ids, lambda own: own.document_id),
+        payloads=merged(documents.payloads, lambda own: as_bytes(own.payload)),
+        times_us=merged(documents.times_us, lambda own: own.timestamp and to_microseconds(own.timestamp)),
+        trees=documents.trees and list(chain(*pieces(documents.trees, lambda _: None))),
+        facts=facts,
+        originals=list(chain(*pieces([None] * len(documents), lambda own: own))),
+    )
+
+
+def _fact(name: str, original: Document) -> object:
+    """An original's value in a column of `facts`. It counts as unrecognised, so that it is published as an object."""
+    if name in ("former_id", "longer_id") and isinstance(original, Incoming) and original.has_stated_id:
+        return original.former_id if name == "former_id" else longer_id(original)
+    return False if name == "is_recognised" else None
 
 
 def undisputed_parts(documents: DocumentColumns, references: References) -> Iterator[tuple[DocumentColumns, bool]]:
@@ -84,6 +121,8 @@ def as_objects(documents: Sequence[Document], profile_of: ProfileOf) -> list[Doc
 
 
 def _incoming(document: Document, former_id: str | None, profile: Profile | None) -> Incoming:
+    if isinstance(document, Incoming):
+        return document
     given = (document.document_id, document.payload, document.stream, document.timestamp)
     facts = facts_of(document, profile)
     return Incoming(*given, facts, former_id is not None, former_id=former_id, arrival=document.arrival)

@@ -9,6 +9,8 @@ from datetime import datetime
 from functools import cached_property
 from typing import NamedTuple
 
+import pyarrow as pa
+import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sardonyx.errors import DocumentError, InvalidFieldError
@@ -17,6 +19,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.envelopes import envelope_rows
 from sardonyx.inputs.feeds import Entry
+from sardonyx.inputs.items import numbers
 from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.inputs.parsed import parsed
 from sardonyx.inputs.repair import Repairer
@@ -39,7 +42,7 @@ from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.owners import Owner, Owners
 from sardonyx.settings import Limits
-from sardonyx.store.columns import by_form, parts_of
+from sardonyx.store.columns import by_form, with_rows
 from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, quarantine, refusal, storable_time
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.records import Published
@@ -135,14 +138,20 @@ class Reader:
             self.references.streams.warn(document, f"{REPAIRED}{kind}", f"a malformed document was repaired: {kind}")
 
     def takes_columns(self, stream: str) -> bool:
-        """Whether uploads may stay in Arrow. Joins and references need single documents. Does not block."""
+        """Whether uploads may stay in Arrow. References need single documents. Does not block."""
         profile = self.profile(stream)
-        return not self._joins.has_joins and (profile is None or not profile.document.references)
+        return profile is None or not profile.document.references
 
     def read_columns(self, documents: DocumentColumns, retry_key: str | None) -> DocumentColumns | None:
-        """As `read` under `UPLOADS`, for a stream that `takes_columns`; None if there may be an envelope."""
+        """As `read` under `UPLOADS`; None if the documents are better read singly.
+
+        A payload that may be an envelope becomes null. The caller must `read` the rows with null payloads itself.
+        """
         profile, are_events = self.profile(documents.stream), documents.stream in self.events.streams
-        if profile and (profile.document.references or envelope_rows(documents.payloads, profile.envelopes)):
+        if profile and (rows := envelope_rows(documents.payloads, profile.envelopes)):
+            is_envelope = pc.is_in(numbers(0, len(documents)), pa.array(rows))
+            documents = replace(documents, payloads=pc.if_else(is_envelope, None, documents.payloads))
+        if (profile and profile.document.references) or documents.payloads.null_count > len(documents) // 8:
             return None
         if self.repairer.is_on:
             documents = self._repaired_columns(documents.with_trees(self._limits))
@@ -320,13 +329,12 @@ class Reader:
 
 def letter_times(documents: Sequence[Document], published: Sequence[Published]) -> dict[int, datetime]:
     """By the number of its dead letter, the event time of each refused document that has one."""
-    times, end = {}, 0
-    for part in parts_of(published):
-        start, end = end, end + len(part)
+    times = {}
+    for rows, part in with_rows(published):
         objects, _ = by_form(part)
         if all(outcome.dead_letter is None for outcome in objects):
             continue
-        for document, each in zip(documents[start:end], part, strict=True):
+        for document, each in zip(documents[rows], part, strict=True):
             if each.dead_letter is not None and (moment := storable_time(document.timestamp)):
                 times[each.dead_letter] = moment
     return times

@@ -131,7 +131,7 @@ class FairMatcher:
             results, left = self._decide(documents[name], own)
             letters += left
             was_only_crowded = was_only_crowded and not any(each.kind == "cost_limit" for each in left)
-            if name in matches.ids:
+            if not matches.is_joined and name in matches.ids:
                 matches.ids[name] = [*matches.ids[name], *results]
                 matches.results[name] |= {who: text for who, text in results.items() if text is not None}
                 if (

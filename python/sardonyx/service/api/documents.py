@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
+from itertools import chain, islice, repeat
 from typing import Annotated, Any
 
 import pyarrow as pa
@@ -15,8 +15,9 @@ from pydantic_core import to_json
 
 from sardonyx._core import concatenated, is_json, json_texts
 from sardonyx.inputs.items import json_array
-from sardonyx.model import is_unicode
+from sardonyx.model import Document, is_unicode
 from sardonyx.publishing.identity import causal_order
+from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.intake.events import LOST_EVENT
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
@@ -26,6 +27,7 @@ from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
+from sardonyx.store import columns
 from sardonyx.store.columns import PublishedColumns, parts_of
 from sardonyx.store.records import Published
 
@@ -75,47 +77,58 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
         (only,) = await account.publish_many([plain])
         return Response(to_json(fields_of(only)), media_type="application/json")
     async with upload.read():
-        if upload.columns is not None:
-            results_json = _results_json(await account.publish_many(upload.columns), upload.member_column)
-            return Response(results_json, media_type="application/json")
-        documents = [document for item in upload.items for document in item]
-        # Archives and envelopes have no order of their own: an alert goes before its cancellation.
-        order = causal_order(documents) if len(documents) > 1 and not upload.is_lines else range(len(documents))
-        published = await account.publish_many([documents[at] for at in order]) if documents else []
-    by_position = dict(zip(order, published, strict=True))
-    if unnamed := set(map(id, upload.unnamed)):
-        dropped = [at for at, each in enumerate(documents) if by_position[at].is_duplicate and id(each) in unnamed]
-        check = partial(account.stages.intake.events.check_upload, [documents[at] for at in dropped])
-        if dropped and (first := await asyncio.to_thread(check, account.scope.prefix)) is not None:
-            by_position[dropped[first]] = replace(by_position[dropped[first]], warning=LOST_EVENT)
-    results = (_result(by_position[at]) for at in range(len(documents)))
-    responses = [_summary([next(results) for _ in item]) for item in upload.items]
-    for response, member in zip(responses, upload.members, strict=False):
-        response["member"] = member
+        documents = upload.batch
+        if isinstance(documents, list) and len(documents) > 1 and not upload.is_lines:
+            # Archives and envelopes have no order of their own: an alert goes before its cancellation.
+            order = causal_order(documents)
+            published = await account.publish_many([documents[at] for at in order])
+            published = [outcome for _, outcome in sorted(zip(order, published, strict=True))]
+        else:
+            published = await account.publish_many(documents) if documents else []
+    may_lose_events = not all(upload.has_ids) and account.stages.intake.events.is_watched(upload.stream)
+    if may_lose_events and any(outcome.is_duplicate for outcome in columns.by_form(published)[0]):
+        published = await asyncio.to_thread(_with_lost_event, account, upload, published)
     if upload.is_lines or upload.members:
-        return Response(to_json(responses), media_type="application/json")
-    (response,) = responses
+        return Response(_results_json(published, upload), media_type="application/json")
+    response = _summary(list(map(_result, published)))
     if "status" not in response:
         return Response(to_json(response), media_type="application/json")
     del response["document_id"]
     return Response(to_json(response), response["status"], media_type="application/problem+json")
 
 
-def _results_json(published: Sequence[Published], members: pa.Array | None) -> bytes:
-    """The list of `_result` for lines, or for records with their `members`."""
-    lists, end = [], 0
+def _with_lost_event(account: Account, upload: Upload, published: Sequence[Published]) -> Sequence[Published]:
+    """The outcomes, with a warning for the first duplicate that came without an id and that a join reads."""
+    has_ids = list(chain.from_iterable(map(repeat, upload.has_ids, upload.counts)))
+    intake, dropped = account.stages.intake, dict[int, Document]()
+    for rows, part in columns.with_rows(published):
+        if not isinstance(part, PublishedColumns):
+            pairs = enumerate(zip(as_objects(upload.batch[rows], intake.profile), part, strict=True), rows.start)
+            dropped |= {at: document for at, (document, outcome) in pairs if outcome.is_duplicate and not has_ids[at]}
+    if (first := intake.events.check_upload(list(dropped.values()), account.scope.prefix)) is None:
+        return published
+    at = list(dropped)[first]
+    return columns.concatenated([published[:at], [replace(published[at], warning=LOST_EVENT)], published[at + 1 :]])
+
+
+def _results_json(published: Sequence[Published], upload: Upload) -> bytes:
+    """The list of the answers for all items. The outcomes of an envelope's documents are never in Arrow."""
+    lists, item = [], 0
     for part in parts_of(published):
-        start, end = end, end + len(part)
-        lists.append(_part_json(part, None if members is None else members[start:end]))
+        if isinstance(part, PublishedColumns):
+            lists.append(_part_json(part, upload.members[item : item + len(part)]))
+            item += len(part)
+            continue
+        results, responses = map(_result, part), []
+        for first in results:
+            response = _summary([first, *islice(results, upload.counts[item] - 1)])
+            responses.append(response | {"member": upload.members[item]} if item < len(upload.members) else response)
+            item += 1
+        lists.append(to_json(responses))
     return lists[0] if len(lists) == 1 else b"[%s]" % b",".join(each[1:-1] for each in lists)
 
 
-def _part_json(published: Sequence[Published], members: pa.Array | None) -> bytes:
-    if not isinstance(published, PublishedColumns):
-        results = list(map(_result, published))
-        for result, member in zip(results, () if members is None else members.to_pylist(), strict=False):
-            result["member"] = member
-        return to_json(results)
+def _part_json(published: PublishedColumns, members: Sequence[str]) -> bytes:
     rows = published.fan_outs
     counts = pc.list_value_length(rows.subscription_ids)
     is_cut = pc.greater(counts, _SHOWN).true_count
@@ -124,7 +137,7 @@ def _part_json(published: Sequence[Published], members: pa.Array | None) -> byte
         '{"document_id":', json_texts(rows.document_ids), ',"number":', json_texts(rows.documents),
         f',"generation":{published.generation},"notifications":', json_texts(counts),
         ',"subscriptions":', json_texts(shown), ',"duplicate":false',
-        *(() if members is None else (',"member":', json_texts(members))), "}",
+        *((',"member":', json_texts(pa.array(members, pa.large_string()))) if members else ()), "}",
     ]  # fmt: skip
     return json_array(concatenated(parts))
 

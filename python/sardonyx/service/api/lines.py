@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from itertools import islice
 from typing import Any
 
@@ -56,24 +56,28 @@ def count_lines(body: bytes, limit: int) -> int:
 def read_columns(
     body: bytes, stream: str, most_lines: int, document_bytes: int = _LONG_BYTES
 ) -> DocumentColumns | None:
-    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line is unusual or wrong."""
+    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line may be wrong.
+
+    An unusual line has a null payload, and is left to `read_lines`.
+    """
     if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is None:
         return None
     texts, ids, moments = found
+    if (times_us := parse_timestamps(moments)) is None or pc.greater(pc.binary_length(ids), _LONG_BYTES).true_count:
+        return None
     payloads = texts.view(pa.large_binary())
-    is_usual = pc.and_(pc.match_substring_regex(payloads, _USUAL_START), pc.less(pc.binary_length(texts), _LONG_BYTES))
-    if is_usual.true_count < len(texts) or (times_us := parse_timestamps(moments)) is None:
-        return None
-    if pc.greater(pc.binary_length(ids), _LONG_BYTES).true_count:
-        return None
-    if pc.string_is_ascii(texts.filter(pc.greater(pc.binary_length(texts), document_bytes))).false_count:
-        return None  # its refusal counts characters
+    is_short = pc.less_equal(sizes := pc.binary_length(texts), min(document_bytes, _LONG_BYTES))
+    is_unusual = pc.invert(pc.and_(pc.match_substring_regex(payloads, _USUAL_START), is_short))
+    if is_unusual.true_count:
+        if pc.sum(sizes.filter(is_unusual)).as_py() > 4 * _LONG_BYTES:  # they would be held in both forms
+            return None
+        payloads = pc.if_else(is_unusual, None, payloads)
     return DocumentColumns(pc.if_else(pc.equal(ids, ""), None, ids), payloads, times_us, stream)
 
 
-def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Document]:
-    """A document for each non-blank line, with an empty id if it has none. Raises `Problem`."""
-    for start, end in _spans(body):
+def read_lines(body: bytes, stream: str, document_bytes: int, rows: Container[int] | None = None) -> Iterator[Document]:
+    """A document for each non-blank line, or only for some `rows`. A missing id is empty. Raises `Problem`."""
+    for start, end in (span for row, span in enumerate(_spans(body)) if rows is None or row in rows):
         try:
             is_long = end - start > _LONG_BYTES
             fields = (

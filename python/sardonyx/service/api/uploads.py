@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
@@ -13,6 +13,7 @@ from tempfile import SpooledTemporaryFile
 from typing import cast
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from starlette.requests import ClientDisconnect, Request
 
 from sardonyx._core import concatenated
@@ -25,6 +26,7 @@ from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document, to_microseconds
 from sardonyx.publishing.identity import content_id, has_stated_id, was_wrapped
+from sardonyx.publishing.intake.columns import with_originals
 from sardonyx.publishing.intake.events import event_name
 from sardonyx.publishing.intake.policy import UPLOADS
 from sardonyx.publishing.intake.reader import whole
@@ -68,16 +70,14 @@ class Upload:
         self._start, self._has_more = b"", True
         self._has_dtd = service.settings.broker.dtd is not None
         self._unpacked_bytes = 0
-        self.items: list[list[Document]] = []
-        """The documents of the body, or of each line, record or archive member. Only an envelope has several."""
-        self.columns: DocumentColumns | None = None
-        """Set instead of `items` for many ordinary lines or records."""
+        self.batch: Sequence[Document] = ()
+        """The documents of all items. An item is the body, or one of its lines, records or archive members."""
+        self.counts: list[int] = []
+        """How many documents each item has. Only an envelope has several."""
+        self.has_ids: list[bool] = []
+        """Whether each item came with an id."""
         self.members: list[str] = []
         """The path of each item in its archive, and the number of a record."""
-        self.member_column: pa.LargeStringArray | None = None
-        """The same for `columns`."""
-        self.unnamed: list[Document] = []
-        """The documents that came without an id, if a join may lose their duplicates."""
 
     async def start(self) -> Document | None:
         """Begin to receive. Returns the document of a small PUT with nothing to unpack; otherwise `read` follows."""
@@ -102,7 +102,7 @@ class Upload:
 
     @asynccontextmanager
     async def read(self) -> AsyncIterator[None]:
-        """Receive the rest of the body and fill `items` or `columns`, to be published inside the context.
+        """Receive the rest of the body and fill `batch`, to be published inside the context.
 
         Raises `Problem` if the body exceeds a limit or cannot be unpacked.
         """
@@ -123,7 +123,7 @@ class Upload:
                     yield
                 except Problem as problem:
                     # Its frames would hold the payloads until the next garbage collection.
-                    problem.__context__, self.items, self.columns = None, [], None
+                    problem.__context__, self.batch = None, ()
                     problem.__traceback__ = None
                     await asyncio.to_thread(release_memory)
                     raise
@@ -134,42 +134,40 @@ class Upload:
             await asyncio.to_thread(release_memory)
 
     def _split(self, body: bytes) -> None:
-        count, reserve = 0, self._request.state.memory.add
-        is_watched = self._service.intake.events.is_watched(self.stream)
+        documents: list[Document] = []
         for payload in self._payloads(body):
             for document in self._lines(payload) if self.is_lines else [self._document(payload)]:
-                found = self._contents(self._declared(document) if self._has_dtd else document)
-                count += len(found)
-                self._check_count(count)
-                if count > 1:
-                    reserve(len(found) * _DOCUMENT_OVERHEAD_BYTES)
-                self.items.append(found)
-                if is_watched and not document.document_id:
-                    self.unnamed += found
+                found = self._contents(self._declared(document) if self._has_dtd else document, len(self.counts))
+                documents += found
+                self._check_count(len(documents))
+                if len(documents) > 1:
+                    self._request.state.memory.add(len(found) * _DOCUMENT_OVERHEAD_BYTES)
+                self.counts.append(len(found))
+                self.has_ids.append(bool(document.document_id))
         if not (self._document_id or self._record or self.is_lines):
-            self._name_copies_of_files()
+            self._name_copies_of_files(documents)
+        self.batch = self.batch or documents
 
-    def _name_copies_of_files(self) -> None:
+    def _name_copies_of_files(self, documents: list[Document]) -> None:
         """Give each copy of a file that the console has published the id of that file, so that it is a duplicate."""
         hashed = [
             (upload_key(document.document_id, self.stream), document)
-            for document in chain.from_iterable(self.items)
+            for document in documents
             if not has_stated_id(document) and document.document_id == content_id(document.payload or b"")
         ]
         if hashed and (ids := self._service.intake.references.lookup.repeated_ids(key for key, _ in hashed)):
             renamed = {id(document): replace(document, document_id=ids[key]) for key, document in hashed if key in ids}
-            for documents in (*self.items, self.unnamed):  # these must keep sharing their objects
-                documents[:] = [renamed.get(id(document), document) for document in documents]
+            documents[:] = [renamed.get(id(document), document) for document in documents]
 
     def _payloads(self, body: bytes) -> Iterator[bytes]:
-        """The documents of the body, or its files of lines; nothing if they are in `columns`."""
+        """The documents of the body, or its files of lines; nothing if they have become columns."""
         takes_columns = self._service.intake.takes_columns(self.stream)
         if not (self._record or is_packed(body)):
             body, most = self._decoded(body), self._service.settings.limits.request_documents
             is_long = self.is_lines and lines.count_lines(body, FEW_DOCUMENTS) >= FEW_DOCUMENTS
             may_be_columns = is_long and takes_columns and not self._has_dtd
             largest = self._service.settings.broker.limits.document_bytes
-            if not (may_be_columns and self._take(lines.read_columns(body, self.stream, most, largest))):
+            if not (may_be_columns and self._take(lines.read_columns(body, self.stream, most, largest), body)):
                 yield body
             return
         runs = self._unpacked(body)
@@ -179,7 +177,7 @@ class Upload:
             yield cast("bytes", item.payload)
 
     def _without_columns(self, runs: Iterator[Item | Records]) -> Iterable[Item | Records]:
-        """The same runs, or none if they have become `columns`."""
+        """The same runs, or none if they have become columns."""
         kept, count = list[Records](), 0
         for run in runs:
             if isinstance(run, Item) or run.origins is not None:
@@ -194,15 +192,28 @@ class Upload:
         if not self._take(DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream)):
             return kept
         members = [concatenated([f"{_member(it.member)}#", it.numbers().cast(pa.large_string())]) for it in kept]
-        self.member_column = pa.concat_arrays(members)
+        self.members = pa.concat_arrays(members).to_pylist()
         return ()
 
-    def _take(self, columns: DocumentColumns | None) -> bool:
-        """Set `columns`, unless intake needs single documents."""
-        self.columns = None if columns is None else self._service.intake.read_columns(columns, self._retry_key())
-        if self.columns is not None:
-            self._request.state.memory.add(len(self.columns) * _DOCUMENT_OVERHEAD_BYTES)
-        return self.columns is not None
+    def _take(self, given: DocumentColumns | None, body: bytes | None = None) -> bool:
+        """Make columns the `batch`, unless intake declines. Unusual rows are read singly, lines from their `body`."""
+        if given is None or (columns := self._service.intake.read_columns(given, self._retry_key())) is None:
+            return False
+        reserve, largest = self._request.state.memory.add, self._service.settings.broker.limits.document_bytes
+        reserve(len(columns) * _DOCUMENT_OVERHEAD_BYTES)
+        self.counts, self.has_ids = [1] * len(columns), given.ids.is_valid().to_pylist()
+        if rows := pc.indices_nonzero(columns.payloads.is_null()).to_pylist():
+            records = (self._document(given.payloads[row].as_py()) for row in rows)
+            singles = records if body is None else lines.read_lines(body, self.stream, largest, set(rows))
+            contents, count = {}, len(columns)
+            for row, document in zip(rows, singles, strict=False):
+                contents[row] = found = self._contents(document, row)
+                self.counts[row] = len(found)
+                self._check_count(count := count + len(found) - 1)
+                reserve((len(found) - 1) * _DOCUMENT_OVERHEAD_BYTES)
+            columns = with_originals(columns, contents)
+        self.batch = columns
+        return True
 
     def _check_count(self, count: int) -> None:
         limit = self._service.settings.limits.request_documents
@@ -283,8 +294,8 @@ class Upload:
     def _warn(self, warning: str) -> None:
         self._service.intake.references.streams.warn(self._document(b""), "skipped", warning)
 
-    def _contents(self, document: Document) -> list[Document]:
-        """The documents in an envelope, or the document itself."""
+    def _contents(self, document: Document, position: int) -> list[Document]:
+        """The documents in an envelope, or the document itself. `position` is that of its item."""
         intake = self._service.intake
         document = intake.repaired(document)
         payload = document.payload or b""
@@ -292,7 +303,7 @@ class Upload:
             return [document]
         name = ""
         if self.stream in intake.events.streams:
-            name = event_name(payload, (key := self._retry_key()) and f"{key}\n{len(self.items)}")
+            name = event_name(payload, (key := self._retry_key()) and f"{key}\n{position}")
         message = Message(payload, name, document.document_id, document.timestamp)
         try:
             found = intake.read(message, self.stream, self._policy, self._limits)
@@ -352,7 +363,8 @@ class FormUpload(Upload):
     def documents(self, stream: str, payload: bytes) -> list[Document]:
         """The documents of a payload with the ids that they have in a stream. It blocks, and raises `Problem`."""
         self.stream = stream
-        self.items.append(found := self._contents(self._document(payload)))
+        found = self._contents(self._document(payload), len(self.counts))
+        self.counts.append(len(found))
         self._documents += len(found)
         self._check_count(self._documents)
         return found

@@ -123,7 +123,7 @@ class Publisher:
         if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
         documents = as_batch(documents)
-        return self._groups.submit((documents, also, is_dated, read), len(documents), documents.payload_bytes())
+        return self._groups.submit((documents, also, is_dated, read), len(documents), sum(documents.payload_sizes()))
 
     def run_exclusively(self, work: Callable[[], object]) -> None:
         """Run `work` on the publishing thread, between transactions, and wait for it."""
@@ -269,11 +269,7 @@ class Publisher:
             return admitted
 
         if count and self._tenant_joins.is_used:
-            most = min(
-                count,
-                bisect_left(list(accumulate(len(document.payload or b"") for document in documents)), _JOINED_BYTES)
-                + 1,
-            )
+            most = min(count, _joined_together(documents))
             join, count = self._tenant_joins.joiner(documents[:most], self._suspender.withhold, prepare), 0
             while count < most and matches.size() < UNWRITTEN_SIZE:
                 more, found = join(count, most, UNWRITTEN_SIZE, documents_at_once(self._fair.shares))
@@ -469,6 +465,8 @@ class Publisher:
             if not count:
                 fired.postponed = len(documents)
                 return joining.logged_with(fired)
+            if self._with_lookups or joining.has_waiting(OPERATOR):  # both read every document singly
+                documents = DocumentList(documents)
         if self._tenants or joining.has_waiting(OPERATOR):
             count, matches, joined = self._match_some(joining, documents, count)
         else:
@@ -493,8 +491,7 @@ class Publisher:
         shared, joined, join = Matches(), Matches(), None
         given, documents = documents, documents[: min(most, _MANY_DOCUMENTS)]
         if self._tenant_joins.is_used:
-            sizes = list(accumulate(len(document.payload or b"") for document in documents))
-            documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
+            documents = documents[: _joined_together(documents)]
             join = self._tenant_joins.joiner(documents, self._suspender.withhold, joining.admit)
         private = {stream for stream in as_batch(documents).streams() if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
@@ -538,6 +535,11 @@ class Publisher:
             documents = list(takewhile(lambda document: skips_joins(document) == only_filters, documents))
         matches = (self._match_filters if only_filters else self._fair)(documents, size_limit)
         return len(documents) - matches.postponed, matches
+
+
+def _joined_together(documents: Sequence[Document]) -> int:
+    """How many of the first documents reach `_JOINED_BYTES`."""
+    return bisect_left(list(accumulate(as_batch(documents).payload_sizes())), _JOINED_BYTES) + 1
 
 
 def _without_rebuilding(

@@ -13,12 +13,15 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
+import pyarrow.compute as pc
+
+from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.items import numbers
 from sardonyx.joins.output import JoinWarning
 from sardonyx.joins.undated import ArrivalClock, is_undated
 from sardonyx.model import Document, from_microseconds, to_microseconds
 from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.delayed import DelayedMatching
-from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
 from sardonyx.service.intake.publisher import OnCommit, Publisher
@@ -261,7 +264,7 @@ class Publishing:
             self._has_new_rule = start_id_rule(self.store, records=True)
         documents = apply_clocks(self.population.streams, documents)
         if read is not None and self.has_joins:
-            documents, settings = as_objects(documents, self.population.profile), self.settings.broker.joins
+            settings = self.settings.broker.joins
             undated = {document.stream or "" for document in documents if is_undated(document, settings)}
             await self.read_order.notes.note_undated(undated, read.backlog_since)
         return await self._enqueue(documents, read=read)
@@ -317,12 +320,19 @@ class Publishing:
         """Whether the operator or a tenant has a join."""
         return self.deadlines.has_joins
 
-    def _stamp_undated(self, documents: Sequence[Document]) -> tuple[list[Document], dict[str, bool]]:
+    def _stamp_undated(self, documents: Sequence[Document]) -> tuple[Sequence[Document], dict[str, bool]]:
         """Stamp undated documents with their arrival, which is stored because a replay of the joins needs it.
 
         Also returns, by stream, whether all its documents were dated.
         """
-        dated, is_dated, undated = as_objects(documents, self.population.profile), dict[str, bool](), list[int]()
+        if isinstance(documents, DocumentColumns):  # these are never notices
+            is_declared = documents.stream in (self.settings.broker.joins.timestamps or ())
+            if count := 0 if is_declared else documents.times_us.null_count:
+                stamps = pc.add(numbers(0, count), self._arrival_clock.stamp(to_microseconds(self.clock.now()), count))
+                times_us = pc.replace_with_mask(documents.times_us, documents.times_us.is_null(), stamps)
+                documents = replace(documents, times_us=times_us)
+            return documents, {documents.stream or "": not count}
+        dated, is_dated, undated = list(documents), dict[str, bool](), list[int]()
         for position, document in enumerate(dated):
             if document.stream == NOTICES and (held_at := self.timekeeper.time_for_notices()) is not None:
                 # An outage causes notices, and these must not make its backlog late.

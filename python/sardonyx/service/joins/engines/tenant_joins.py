@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 import pyarrow as pa
 
 from sardonyx.broker import Broker, QuietBroker
+from sardonyx.inputs.batch import as_batch
 from sardonyx.joins.engine import JoinEngine, join_in_step
 from sardonyx.joins.output import Joined
 from sardonyx.joins.rebuilt import RebuiltState
@@ -142,7 +143,8 @@ class TenantJoins(JoinMemory):
 
     def _route(self, documents: Sequence[Document]) -> dict[str, list[int]]:
         """By prefix, the positions of the documents that a tenant's joins may need."""
-        position_of = {document.document_id: position for position, document in enumerate(documents)}
+        documents = as_batch(documents)
+        position_of = {name: position for position, name in enumerate(documents.document_ids())}
         if len(position_of) < len(documents):  # replayed documents of different streams
             return self._route(
                 [replace(document, document_id=str(position)) for position, document in enumerate(documents)]
@@ -155,7 +157,7 @@ class TenantJoins(JoinMemory):
         for letter in matches.letters:
             if letter.subscription_id:
                 by_pattern[letter.subscription_id].append(position_of[str(letter.document_id)])
-        sizes, found = [len(document.payload or b"") for document in documents], defaultdict[str, set[int]](set)
+        sizes, found = documents.payload_sizes(), defaultdict[str, set[int]](set)
         for name, positions in by_pattern.items():
             found[prefix := prefix_in(name)].update(positions)
             self._engines[prefix].patterns[name].matched_bytes += sum(map(sizes.__getitem__, positions))
@@ -174,7 +176,10 @@ class TenantJoins(JoinMemory):
         `withhold` is called with the subscriptions to suspend, as in `FairMatcher`. `admit` is called with the
         documents and their routes, and returns the routes of the documents to join now.
         """
-        routes = admit(documents, self._route(documents))
+        routes = self._route(documents)
+        # Taking one object out of columns costs several times as much as its share in making all of them.
+        objects = list(documents) if sum(map(len, routes.values())) > len(documents) // 8 else documents
+        routes = admit(objects, routes)
         prefixes, readers = list(routes), [list[int]() for _ in documents]
         for number, positions in enumerate(routes.values()):
             for position in positions:
@@ -182,7 +187,7 @@ class TenantJoins(JoinMemory):
         engines = [self._engines[prefix] for prefix in prefixes]
         joins = [engine.broker.joins for engine in engines]
         arrived = self._reception.receive(documents, datetime.now(UTC)) if routes else None
-        position_of = {document.document_id: position for position, document in enumerate(documents)}
+        position_of = {name: position for position, name in enumerate(as_batch(documents).document_ids())}
 
         def join(start: int, end: int, size_limit: int, follow_up_limit: int) -> tuple[int, Matches]:
             found, batch_readers = Matches(), readers[start:end]
@@ -196,7 +201,7 @@ class TenantJoins(JoinMemory):
                 if (matches := engine.complete(output.objects(batch))) is not None:
                     named = (position_of.get(notification.document_id, end) for notification in matches.notifications)
                     matches.mark_earlier(
-                        engine.broker, [documents[position] for position in named if position < start + count]
+                        engine.broker, [objects[position] for position in set(named) if position < start + count]
                     )
                     to_suspend: dict[str, str] = {}
                     matches.letters = [self._strike(engine, letter, to_suspend) for letter in matches.letters]
