@@ -32,7 +32,7 @@ def test_stated_ids(name, payloads):
     profile, column = Profile.load(name), pa.array(payloads, pa.large_binary())
     trees = parse_batch(column, Limits())
     trees[::2] = [None] * len(trees[::2])
-    found = zip(*(each.to_pylist() for each in stated_ids(profile, column, trees)), strict=True)
+    found = zip(*(each.to_pylist() for each in stated_ids(profile, column, trees)[:3]), strict=True)
     facts = [_read_facts(each, profile) for each in payloads]
     assert list(found) == [(it and it.document_id, _origin(it), bool(it and it.is_recognised)) for it in facts]
     assert any(each and each.document_id for each in facts)

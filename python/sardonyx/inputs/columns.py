@@ -36,7 +36,7 @@ class DocumentColumns(DocumentBatch):
     arrival: datetime | None = None
     trees: list[_core.Tree | None] | None = None
     facts: pa.RecordBatch | None = None
-    """What the stream's profile has read, for `publishing.intake.columns`."""
+    """What the stream's profile has read, for `publishing.intake.columns` and the index of the page Documents."""
     originals: list[Document | None] | None = None
     """The object behind each row that intake has read singly, such as a text in another encoding or a document from an
     envelope. The columns hold what the store gets of it, and decide its timestamp and arrival."""

@@ -25,12 +25,15 @@ class StatedIds(NamedTuple):
     origins: pa.LargeStringArray
     """The sender and the qualifiers, a line each."""
     is_recognised: pa.BooleanArray
+    key_texts: dict[str, pa.LargeStringArray]
+    """What the paths of the id and the time select, for `listing.numbers_and_days`."""
 
 
 def stated_ids(profile: Profile, payloads: pa.Array, trees: Sequence[_core.Tree | None]) -> StatedIds:
     """As `Profile.facts`, for many documents. Thread-safe."""
     found: dict[str, list[pa.Array]] = defaultdict(list)
-    for name, steps, values in profile._brief_reader.index.first_nodes_batch(payloads, trees):
+    columns = profile._brief_reader.index.first_nodes_batch(payloads, trees)
+    for name, steps, values in columns:
         if (place := name.rpartition(" ")[0]) in ("root", "id", "title", "sender", "qualifiers"):
             found[place].append(steps if place == "root" else _on_one_line(values))
     nothing = pa.nulls(len(payloads), pa.large_string())
@@ -40,6 +43,7 @@ def stated_ids(profile: Profile, payloads: pa.Array, trees: Sequence[_core.Tree 
         reduce(partial(_joined, "/"), found["id"], nothing),
         reduce(partial(_joined, "\n"), [*found["root"], *found["qualifiers"]], sender),
         pc.coalesce(*marks, nothing).is_valid(),
+        {name: values for name, _, values in columns if name.startswith(("id ", "time "))},
     )
 
 

@@ -13,7 +13,7 @@ from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.profiles.display import places_of, value_at
 from sardonyx.profiles.profile import Profile, read_time
 
-__all__ = ["KeyReader", "ValueReader", "day_of"]
+__all__ = ["KeyReader", "ValueReader", "day_of", "numbers_and_days"]
 
 _DAY = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{8}$")
 
@@ -49,20 +49,24 @@ class KeyReader:
         return found
 
     def _read(self, payloads: Sequence[bytes]) -> list[tuple[str | None, int | None]]:
-        count = len(payloads)
-        numbers: list[str | None] = [None] * count
-        days: list[int | None] = [None] * count
-        columns = self._index.first_nodes_batch(pa.array(payloads, pa.large_binary()), [None] * count)
-        for name, _, column in reversed(columns):
-            if name.startswith("id") and None in numbers:
-                pairs = zip(numbers, column.to_pylist(), strict=True)
-                numbers = [later or (text and text.strip()) or None for later, text in pairs]
-        for name, _, column in columns:
-            if name.startswith("time") and None in days:
-                texts = column.to_pylist()
-                ordinals = {text: day.toordinal() for text in set(texts) if text and (day := day_of(text.strip()))}
-                days = [earlier or ordinals.get(text) for text, earlier in zip(texts, days, strict=True)]
-        return list(zip(numbers, days, strict=True))
+        columns = self._index.first_nodes_batch(pa.array(payloads, pa.large_binary()), [None] * len(payloads))
+        return numbers_and_days([(name, column) for name, _, column in columns], len(payloads))
+
+
+def numbers_and_days(columns: Sequence[tuple[str, pa.Array]], count: int) -> list[tuple[str | None, int | None]]:
+    """As `KeyReader.read`, from the texts that a profile's paths have selected in so many documents."""
+    numbers: list[str | None] = [None] * count
+    days: list[int | None] = [None] * count
+    for name, column in reversed(columns):
+        if name.startswith("id") and None in numbers:
+            pairs = zip(numbers, column.to_pylist(), strict=True)
+            numbers = [later or (text and text.strip()) or None for later, text in pairs]
+    for name, column in columns:
+        if name.startswith("time") and None in days:
+            texts = column.to_pylist()
+            ordinals = {text: day.toordinal() for text in set(texts) if text and (day := day_of(text.strip()))}
+            days = [earlier or ordinals.get(text) for text, earlier in zip(texts, days, strict=True)]
+    return list(zip(numbers, days, strict=True))
 
 
 class ValueReader:

@@ -19,7 +19,6 @@ from sardonyx.service.delivery.facts import FactsReader
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.delivery.reader_links import LinkSigner
 from sardonyx.service.delivery.stops import Stops
-from sardonyx.service.intake.indexing import DocumentIndex
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.intake.stage import Publishing
 from sardonyx.service.metrics import Metrics
@@ -75,7 +74,7 @@ class Stages:
         self.publishing = Publishing(store, settings, self.tenants, clock, self._committed, is_claimed=lock is not None)
         population, tenant_joins = self.publishing.population, self.publishing.tenant_joins
         self.intake = Intake(self.publishing)
-        self.document_index = DocumentIndex(population)
+        self.document_index = self.publishing.document_index
         self.remarks = Remarks(population.streams)
         self.supervisor = Supervisor(settings, store, clock, self.intake)
         self.feeds = AddedFeeds(self.supervisor, self.tenants)

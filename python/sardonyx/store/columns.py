@@ -7,12 +7,22 @@ from dataclasses import dataclass, replace
 from itertools import chain, groupby
 from typing import overload
 
+import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.records import Published
 
-__all__ = ["PublishedColumns", "by_form", "concatenated", "has_notified", "last_number", "parts_of", "with_rows"]
+__all__ = [
+    "PublishedColumns",
+    "by_form",
+    "concatenated",
+    "has_notified",
+    "last_number",
+    "new_numbers",
+    "parts_of",
+    "with_rows",
+]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -115,6 +125,15 @@ def has_notified(published: Sequence[Published]) -> bool:
     """Whether any of some documents has a recipient."""
     objects, columns = by_form(published)
     return any(outcome.subscriptions for outcome in objects) or any(part.fan_outs.notifications for part in columns)
+
+
+def new_numbers(published: Sequence[Published]) -> pa.Int64Array:
+    """The number of each document, or null if it is refused or a duplicate."""
+    return pa.concat_arrays([
+        part.fan_outs.documents if isinstance(part, PublishedColumns)
+        else pa.array([None if outcome.is_duplicate else outcome.number for outcome in part], pa.int64())
+        for part in parts_of(published)
+    ])  # fmt: skip
 
 
 def last_number(published: Sequence[Published]) -> int:

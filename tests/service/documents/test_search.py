@@ -17,9 +17,11 @@ from sardonyx.settings import Limits
 from sardonyx.store import tables
 from sardonyx.store.service import following
 from tests.service.clock import SimulatedClock
+from tests.service.conftest import stop_jobs
 from tests.service.documents.conftest import STREAMS, UBL, exported, index, invoice, names, pages, said, upload
 from tests.service.tenants.conftest import on_both
 from tests.support.databases import store_in_encoding
+from tests.support.formats import sbdh
 
 
 def insert(connection, name, payload, **columns):
@@ -137,6 +139,33 @@ def test_an_open_transaction_does_not_stop_the_indexing_of_a_backlog(site, monke
             assert site.service.stages.document_index.last_number() == 3
     index(site)
     assert (site.service.stages.document_index.last_number(), names(user, "q=r3")) == (6, ["R-3"])
+
+
+@on_both
+def test_the_index_uses_the_parse_of_a_bulk_request(site, monkeypatch):
+    def indexed():
+        before = _core.parse_count()
+        index(site)
+        with site.service.store.reading() as connection:
+            return _core.parse_count() - before, sorted(connection.execute(sa.select(tables.document_key)))
+
+    stop_jobs(monkeypatch, "indexing documents")
+    monkeypatch.setattr(following, "_BATCH_ROWS", 70)
+    user = site.start(streams=STREAMS)
+    invoices = {f"d{n}": invoice(f" R-{n}", issued=f"2026-04-{n % 28 + 1:02}") for n in range(400)}
+    user.publish_many("bills", dict(list(invoices.items())[:100]))
+    parses, keys = indexed()
+    assert (parses, len(keys)) == (0, 100)
+    wrapped = sbdh(invoice("W-1").split("?>")[-1])
+    user.publish_many("bills", invoices | {"d150": "<a>", "d151": "<a/>", "d250": wrapped})
+    with site.service.store.writing() as connection:
+        connection.execute(sa.delete(tables.document).filter_by(document_id="d398"))
+    parses, keys = indexed()
+    assert (parses < 70, len(keys), site.service.stages.document_index._noted) == (True, 397, {})
+    with site.service.store.writing() as connection:
+        connection.execute(sa.delete(tables.indexed))
+    parses, from_payloads = indexed()
+    assert (parses > 397, from_payloads) == (True, keys)
 
 
 def test_a_large_backlog_is_indexed_only_for_somebody_who_opens_the_page(site, monkeypatch):

@@ -58,7 +58,7 @@ def with_stated_ids(
         "longer_id": pc.if_else(has_stated_id, concatenated([ids, "~", suffixes]), None),
         "is_recognised": stated.is_recognised,
     }
-    return replace(documents, ids=ids, facts=pa.record_batch(facts))
+    return replace(documents, ids=ids, facts=pa.record_batch(facts | stated.key_texts))
 
 
 def with_originals(documents: DocumentColumns, by_row: Mapping[int, Sequence[Document]]) -> DocumentColumns:

@@ -6,13 +6,21 @@ import asyncio
 import re
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Any
 
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.profiles import Profile
-from sardonyx.profiles.listing import KeyReader
+from sardonyx.profiles.listing import KeyReader, numbers_and_days
 from sardonyx.publishing.identity import fingerprint
 from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.store.columns import new_numbers
 from sardonyx.store.reading.history import last_document
+from sardonyx.store.records import Published
 from sardonyx.store.service.document_index import IndexWriter, Keys, indexed_up_to
 
 __all__ = ["DocumentIndex", "search_key"]
@@ -38,6 +46,8 @@ _BUSY_PAUSE = 19
 _LONGEST_PAUSE_SECONDS = 30.0
 _UNWANTED_BACKLOG = 100_000
 """With more waiting documents, indexing stops until the index is wanted."""
+_NOTED_BYTES = 16 * 2**20
+"""How much of what publishing has read may wait for the index. Further documents are read from the store."""
 
 
 def search_key(number: str) -> bytes:
@@ -49,6 +59,11 @@ def search_key(number: str) -> bytes:
     if number.isascii():
         return number.encode().translate(None, _ASCII_PUNCTUATION).lower()[-_KEY_BYTES:]
     return _PUNCTUATION.sub("", number).casefold().encode()[-_KEY_BYTES:]
+
+
+def _keys(numbers: Iterable[int], stated: Iterable[tuple[str | None, int | None]]) -> dict[int, Keys]:
+    pairs = zip(numbers, stated, strict=True)
+    return {number: (key, day) for number, (text, day) in pairs if (key := search_key(text or "") or None) or day}
 
 
 class DocumentIndex:
@@ -63,7 +78,10 @@ class DocumentIndex:
             if (profile := population.profile(stream)) is not None
         ]
         self._profiles = fingerprint(ascii(places))
-        self._writer, self._writing = IndexWriter(self._store, self._profiles, self._read_keys), threading.Lock()
+        self._writer = IndexWriter(self._store, self._profiles, self._read_keys, self._noted_keys)
+        self._writing, self._noting = threading.Lock(), threading.Lock()
+        self._noted: dict[datetime | None, tuple[pa.RecordBatch, int, int]] = {}
+        """By arrival, the facts of a request, their last number and their size. A failover may reuse mere numbers."""
         self.is_wanted = False
         """Whether anybody has opened the page Documents since the service started."""
 
@@ -74,6 +92,29 @@ class DocumentIndex:
     def keys_of(self, stream: str, payload: bytes) -> Keys:
         """The search key of the number that a document states, and the ordinal of its date."""
         return self._read_keys(stream, {0: payload}).get(0, (None, None))
+
+    def note(self, documents: DocumentColumns, published: Sequence[Published]) -> None:
+        """Keep what a profile has read of a committed bulk request, so that the index need not parse it again."""
+        with self._noting:
+            if documents.facts is not None and sum(size for *_, size in self._noted.values()) < _NOTED_BYTES:
+                facts = documents.facts.drop_columns(["former_id", "longer_id"]).append_column(
+                    "number", new_numbers(published)
+                )
+                self._noted[documents.arrival] = (
+                    facts,
+                    pc.max(facts["number"]).as_py() or 0,
+                    facts.get_total_buffer_size(),
+                )
+
+    def _noted_keys(self, arrival: Any) -> dict[int, Keys]:
+        if (noted := self._noted.get(arrival.received_at)) is None:
+            return {}
+        numbers = noted[0]["number"]
+        facts = noted[0].filter(pc.and_(pc.greater_equal(numbers, arrival.first), pc.less_equal(numbers, arrival.last)))
+        if len(facts) != arrival.documents:  # some have been deleted
+            return {}
+        columns = list(zip(facts.schema.names, facts.columns, strict=True))
+        return _keys(facts["number"].to_pylist(), numbers_and_days(columns, len(facts)))
 
     def _read_keys(self, stream: str, payloads: Mapping[int, bytes]) -> dict[int, Keys]:
         own = self._profile_of(stream)
@@ -90,16 +131,16 @@ class DocumentIndex:
     def _read(self, profile: Profile, payloads: Mapping[int, bytes]) -> dict[int, Keys]:
         if (reader := self._readers.get(profile.folder)) is None:
             reader = self._readers[profile.folder] = KeyReader(profile)
-        return {
-            number: (key, day)
-            for number, (text, day) in zip(payloads, reader.read(list(payloads.values())), strict=True)
-            if (key := search_key(text or "") or None) or day
-        }
+        return _keys(payloads, reader.read(list(payloads.values())))
 
     def extend(self) -> bool:
         """Index a batch of documents. Returns whether more may be waiting."""
         with self._writing:
-            return self._writer.extend()
+            has_more = self._writer.extend()
+            cursor = self.last_number() if self._noted else 0
+            with self._noting:
+                self._noted = {arrival: noted for arrival, noted in self._noted.items() if noted[1] > cursor}
+            return has_more
 
     def _backlog(self) -> int:
         return last_document(self._store) - self.last_number()

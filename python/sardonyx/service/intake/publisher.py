@@ -20,6 +20,7 @@ from sardonyx.inputs.batch import DocumentList, as_batch, in_parts
 from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.publishing.batch import ColumnBatch
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.recipients import Recipients
@@ -28,6 +29,7 @@ from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.budgets import FairMatcher
 from sardonyx.publishing.transactions import UNWRITTEN_SIZE, Transactions
 from sardonyx.service.clock import Clock
+from sardonyx.service.intake.indexing import DocumentIndex
 from sardonyx.service.joins.details.describer import Describer
 from sardonyx.service.joins.details.overtaking import OvertakingSearch
 from sardonyx.service.joins.engines.deadlines import Deadlines, DueDeadlines
@@ -89,11 +91,11 @@ class Publisher:
     def __init__(
         self, population: LiveSubscriptions, tenants: Tenants, joins: OperatorJoins, tenant_joins: TenantJoins,
         delayed: DelayedMatching, clock: Clock, on_commit: OnCommit, deadlines: Deadlines, timekeeper: Timekeeper,
-        pacing: Pacing,
+        pacing: Pacing, document_index: DocumentIndex,
     ) -> None:  # fmt: skip
         self._store, self._population, self._tenants = population.store, population, tenants
         self._joins, self._tenant_joins = joins, tenant_joins
-        self._clock = clock
+        self._clock, self._document_index = clock, document_index
         self.deadlines, self.timekeeper, self._pacing = deadlines, timekeeper, pacing
         self.on_timed: Callable[[int], None] = lambda _: None
         """Called on the publishing thread with the number of committed notifications that timers have fired."""
@@ -374,13 +376,17 @@ class Publisher:
         match = partial(self._match, joining := self._join_transaction(group))
         with self._restoring_on_error(), self._transaction() as transaction:
             uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
-            published = concatenated([self._transactions.publish(transaction, part, match, also) for part in prepared])
+            outcomes = [self._transactions.publish(transaction, part, match, also) for part in prepared]
+            published = concatenated(outcomes)
             self.bypass_reporter.write(transaction, published)
             joining.write(transaction, _new_numbers(published))
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
         self.bypass_reporter.note(published)
         self._committed(last_number(published))
+        for batch, own in zip(prepared, outcomes, strict=True):
+            if isinstance(batch, ColumnBatch):
+                self._document_index.note(batch.documents, own)
         return published
 
     def _join_transaction(self, group: Sequence[_Request]) -> JoinTransaction:

@@ -24,6 +24,7 @@ from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
+from sardonyx.service.intake.indexing import DocumentIndex
 from sardonyx.service.intake.publisher import OnCommit, Publisher
 from sardonyx.service.intake.rebuilds import Rebuilds
 from sardonyx.service.joins.engines.deadlines import Deadlines
@@ -92,9 +93,10 @@ class Publishing:
         self._pacing = Pacing(store, settings, self.deadlines, self.timekeeper, self.conditions)
         self.read_order = ReadOrder(population, tenants, self.deadlines, self.timekeeper, self.conditions, clock)
         self.tenant_joins.is_excused = self._pacing.is_excused
+        self.document_index = DocumentIndex(population)
         self._publisher = Publisher(
             population, tenants, self.joins, self.tenant_joins, self.delayed, clock, on_commit, self.deadlines,
-            self.timekeeper, self._pacing,
+            self.timekeeper, self._pacing, self.document_index,
         )  # fmt: skip
         self._rebuilds = Rebuilds(population, tenants, self._publisher, self.conditions)
         self._passing_time, self._has_due = asyncio.Lock(), False

@@ -16,12 +16,14 @@ from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
 from sardonyx.store.service.following import DocumentFollower
 
-__all__ = ["IndexWriter", "Keys", "ReadKeys", "indexed_up_to"]
+__all__ = ["IndexWriter", "Keys", "KnownKeys", "ReadKeys", "indexed_up_to"]
 
 Keys = tuple[bytes | None, int | None]
 """A document's search key, and the day that it states."""
 ReadKeys = Callable[[str, Mapping[int, bytes]], Mapping[int, Keys]]
 """Given a stream and payloads by number, returns the keys of the documents that have any."""
+KnownKeys = Callable[[Any], Mapping[int, Keys]]
+"""Given a row of `DocumentFollower.next_arrivals`, returns by number the keys that need not be read from payloads."""
 _Spans = dict[tuple[bool, int], tuple[int, int]]
 """The first and the last number, by whether a day is stated and by the day."""
 
@@ -48,9 +50,9 @@ def indexed_up_to(store: Store, profiles: str) -> int:
 class IndexWriter:
     """Extends the index. For one thread at a time, in the process that has claimed the store."""
 
-    def __init__(self, store: Store, profiles: str, read_keys: ReadKeys) -> None:
+    def __init__(self, store: Store, profiles: str, read_keys: ReadKeys, known_keys: KnownKeys) -> None:
         """`profiles` is a fingerprint of `read_keys`. When it changes, all documents are indexed again."""
-        self._store, self._profiles, self._read_keys = store, profiles, read_keys
+        self._store, self._profiles, self._read_keys, self._known_keys = store, profiles, read_keys, known_keys
         self._follower = DocumentFollower(store)
 
     def extend(self) -> bool:
@@ -66,9 +68,13 @@ class IndexWriter:
         if not (arrivals := self._follower.next_arrivals(cursor)):
             return False
         last = max(arrival.last for arrival in arrivals)
-        with self._store.reading() as connection:
-            rows = engines.fetch_binary(connection, _PAYLOADS[connection.dialect.name], cursor, last)
-        payloads, keys = defaultdict[str, dict[int, bytes]](dict), dict[int, Keys]()
+        payloads, keys, rows = defaultdict[str, dict[int, bytes]](dict), dict[int, Keys](), list[Any]()
+        for arrival in arrivals:
+            keys.update(self._known_keys(arrival))
+        if len(keys) < sum(arrival.documents for arrival in arrivals):
+            unknown = f" AND number NOT IN ({', '.join(map(str, keys))})" if keys else ""
+            with self._store.reading() as connection:
+                rows = engines.fetch_binary(connection, _PAYLOADS[connection.dialect.name] + unknown, cursor, last)
         for number, stream, payload in rows:
             payloads[stream][number] = payload
         for stream, by_number in payloads.items():
