@@ -14,8 +14,9 @@ _GC_THRESHOLDS = (5000, 1, 5)
 """Fewer young collections, which scan batches that are about to end; full ones stay about as frequent."""
 _RARE_FULL = 100
 _RARE_YOUNG = 100_000
-_MALLOC_OPTIONS = ((-8, 2), (-3, 2**20), (-1, 8 * 2**20))
-"""`M_ARENA_MAX`, `M_MMAP_THRESHOLD` and `M_TRIM_THRESHOLD` with their values."""
+_MALLOC_OPTIONS = ((-8, 2), (-3, 4 * 2**20), (-1, 8 * 2**20))
+"""`M_ARENA_MAX`, `M_MMAP_THRESHOLD` and `M_TRIM_THRESHOLD` with their values. A buffer above the second is mapped
+anew each time, and its page faults would add a tenth to a bulk request of a few megabytes."""
 
 
 def tune_garbage_collector(*, has_large_tables: bool = False) -> None:
