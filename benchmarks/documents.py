@@ -1,7 +1,8 @@
 """The page Documents with ten times the invoices, and what its index adds to publishing, on SQLite and PostgreSQL.
 
 All figures are CPU time, with that of the database. The service's indexing job is switched off, and this process does
-that work instead. So all of it is counted, also what a busy service would put off.
+that work instead. So all of it is counted, also what a busy service would put off. For that, this process
+repeats the profile's pass over a bulk request, whose cost is already part of publishing.
 """
 
 from __future__ import annotations
@@ -24,11 +25,16 @@ from tests.support.servers import postgresql
 
 from benchmarks.measure import Figure, median_ratio, process_tree
 from benchmarks.pages import thread_seconds
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.profiles import Profile
+from sardonyx.publishing.intake.columns import identified, with_stated_ids
 from sardonyx.publishing.settings import PublishingSettings, StreamRules
 from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.service.api.lines import read_columns
 from sardonyx.service.intake.indexing import DocumentIndex
-from sardonyx.store import Store
+from sardonyx.settings import Limits
+from sardonyx.store import Store, tables
+from sardonyx.store.records import Published
 
 __all__ = ["run"]
 
@@ -103,6 +109,8 @@ class _Site:
         def index() -> None:
             nonlocal own_seconds
             started = time.thread_time()
+            if read is not None:
+                self._index.note(*read)
             while self._index.extend():
                 pass
             own_seconds = time.thread_time() - started
@@ -111,8 +119,20 @@ class _Site:
         publishing = self._seconds(
             lambda: post(lines, "application/x-ndjson") if is_batch else list(map(post, payloads)), pids
         )
+        read = self._as_published(lines, len(payloads)) if is_batch and stream == "bills" else None
         indexing = self._seconds(index, [pid for pid in pids if pid not in service_pids]) + own_seconds
         return publishing / len(payloads), indexing / len(payloads)
+
+    def _as_published(self, lines: str, count: int) -> tuple[DocumentColumns, list[Published]]:
+        """What the service has given to its own index for the last request."""
+        given, table = read_columns(lines.encode(), "bills", count), tables.document.c
+        assert given is not None
+        named = identified(given, are_events=False, retry_key=None)
+        documents = with_stated_ids(named, given.ids.is_null(), Profile.load("ubl"), Limits())
+        newest = sa.select(table.number, table.received_at).order_by(table.number.desc()).limit(count)
+        with self._store.reading() as connection:
+            rows = sorted(connection.execute(newest))
+        return documents.with_arrival(rows[0].received_at), [Published("", "bills", 0, row.number) for row in rows]
 
     def fill(self, numbers: range, *, is_batch: bool = True) -> list[tuple[float, float]]:
         parts = ([_invoice(start + offset) for offset in range(numbers.step)] for start in numbers)
