@@ -202,9 +202,9 @@ class Transaction(NamedTuple):
             has_letters = pc.is_in(fan_outs.document_ids, pa.array(list(undecided), pa.large_string()))
             notified |= {name: tuple(ids) for _, name, ids in fan_outs.filter(has_letters)}
             new, fan_outs = new.among(notified), fan_outs.filter(pc.invert(has_letters))
-        for document in new:
-            name = document.document_id
-            about = (name, document.stream, self.generation, numbers[name], notified.get(name, ()))
+        streams = [new.stream] * len(new) if isinstance(new, DocumentColumns) else [each.stream for each in new]
+        for name, stream in zip(new.document_ids(), streams, strict=True):
+            about = (name, stream, self.generation, numbers[name], notified.get(name, ()))
             published[name] = Published(*about, undecided=tuple(undecided.get(name, ())))
         return fan_outs
 

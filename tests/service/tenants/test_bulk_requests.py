@@ -401,7 +401,7 @@ def test_joins_leave_the_other_documents_in_arrow(site, request, monkeypatch, ma
         for owner, user in users.items():
             user.load([{"id": "a", "query": "/*[not(@n mod 50)]"}, {"id": "z", "query": "/ship"}])
             if owner != "idle tenant":
-                user.subscribe("pairs", f"{PAIRS} PUBLISH shipped", language="xscl")
+                user.subscribe("pairs", f"{PAIRS} PUBLISH shipped" if user is operator else PAIRS, language="xscl")
         made.clear()
         answers = [post(operator, rows)]
         objects.append(len(made))
