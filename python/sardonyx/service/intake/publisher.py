@@ -20,6 +20,7 @@ from sardonyx.inputs.batch import DocumentList, as_batch, in_parts
 from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.publishing.batch import ColumnBatch
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.recipients import Recipients
@@ -28,6 +29,7 @@ from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.budgets import FairMatcher
 from sardonyx.publishing.transactions import UNWRITTEN_SIZE, Transactions
 from sardonyx.service.clock import Clock
+from sardonyx.service.intake.indexing import DocumentIndex
 from sardonyx.service.joins.details.describer import Describer
 from sardonyx.service.joins.details.overtaking import OvertakingSearch
 from sardonyx.service.joins.engines.deadlines import Deadlines, DueDeadlines
@@ -89,11 +91,11 @@ class Publisher:
     def __init__(
         self, population: LiveSubscriptions, tenants: Tenants, joins: OperatorJoins, tenant_joins: TenantJoins,
         delayed: DelayedMatching, clock: Clock, on_commit: OnCommit, deadlines: Deadlines, timekeeper: Timekeeper,
-        pacing: Pacing,
+        pacing: Pacing, document_index: DocumentIndex,
     ) -> None:  # fmt: skip
         self._store, self._population, self._tenants = population.store, population, tenants
         self._joins, self._tenant_joins = joins, tenant_joins
-        self._clock = clock
+        self._clock, self._document_index = clock, document_index
         self.deadlines, self.timekeeper, self._pacing = deadlines, timekeeper, pacing
         self.on_timed: Callable[[int], None] = lambda _: None
         """Called on the publishing thread with the number of committed notifications that timers have fired."""
@@ -123,7 +125,7 @@ class Publisher:
         if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
         documents = as_batch(documents)
-        return self._groups.submit((documents, also, is_dated, read), len(documents), documents.payload_bytes())
+        return self._groups.submit((documents, also, is_dated, read), len(documents), sum(documents.payload_sizes()))
 
     def run_exclusively(self, work: Callable[[], object]) -> None:
         """Run `work` on the publishing thread, between transactions, and wait for it."""
@@ -269,11 +271,7 @@ class Publisher:
             return admitted
 
         if count and self._tenant_joins.is_used:
-            most = min(
-                count,
-                bisect_left(list(accumulate(len(document.payload or b"") for document in documents)), _JOINED_BYTES)
-                + 1,
-            )
+            most = min(count, _joined_together(documents))
             join, count = self._tenant_joins.joiner(documents[:most], self._suspender.withhold, prepare), 0
             while count < most and matches.size() < UNWRITTEN_SIZE:
                 more, found = join(count, most, UNWRITTEN_SIZE, documents_at_once(self._fair.shares))
@@ -378,13 +376,17 @@ class Publisher:
         match = partial(self._match, joining := self._join_transaction(group))
         with self._restoring_on_error(), self._transaction() as transaction:
             uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
-            published = concatenated([self._transactions.publish(transaction, part, match, also) for part in prepared])
+            outcomes = [self._transactions.publish(transaction, part, match, also) for part in prepared]
+            published = concatenated(outcomes)
             self.bypass_reporter.write(transaction, published)
             joining.write(transaction, _new_numbers(published))
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
         self.bypass_reporter.note(published)
         self._committed(last_number(published))
+        for batch, own in zip(prepared, outcomes, strict=True):
+            if isinstance(batch, ColumnBatch):
+                self._document_index.note(batch.documents, own)
         return published
 
     def _join_transaction(self, group: Sequence[_Request]) -> JoinTransaction:
@@ -469,6 +471,8 @@ class Publisher:
             if not count:
                 fired.postponed = len(documents)
                 return joining.logged_with(fired)
+            if self._with_lookups or joining.has_waiting(OPERATOR):  # both read every document singly
+                documents = DocumentList(documents)
         if self._tenants or joining.has_waiting(OPERATOR):
             count, matches, joined = self._match_some(joining, documents, count)
         else:
@@ -492,10 +496,12 @@ class Publisher:
         """
         shared, joined, join = Matches(), Matches(), None
         given, documents = documents, documents[: min(most, _MANY_DOCUMENTS)]
-        if self._tenant_joins.is_used:
-            sizes = list(accumulate(len(document.payload or b"") for document in documents))
-            documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
+        if self._tenant_joins.may_read(as_batch(documents).streams()) or self._matched_ahead is not None:
+            documents = documents[: _joined_together(documents)]
             join = self._tenant_joins.joiner(documents, self._suspender.withhold, joining.admit)
+        is_limited = join is not None or self._fair.has_transformations
+        if is_limited and self._joins.is_used:  # these joins then get a few documents at a time
+            documents = DocumentList(documents)
         private = {stream for stream in as_batch(documents).streams() if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
         if self._matched_ahead is not None:
@@ -503,7 +509,7 @@ class Publisher:
         can_split = True
         while count < len(documents) and (size < UNWRITTEN_SIZE or (count < matched and not can_split)):
             if count == matched:
-                limit = UNWRITTEN_SIZE - size if join is not None or self._fair.has_transformations else None
+                limit = UNWRITTEN_SIZE - size if is_limited else None
                 more, matches = self._match_shared(joining, documents[count:], private, limit)
                 matched, size = matched + more, size + matches.size()
                 # Results of the operator's joins cannot be split by document, but these joins get small batches.
@@ -538,6 +544,11 @@ class Publisher:
             documents = list(takewhile(lambda document: skips_joins(document) == only_filters, documents))
         matches = (self._match_filters if only_filters else self._fair)(documents, size_limit)
         return len(documents) - matches.postponed, matches
+
+
+def _joined_together(documents: Sequence[Document]) -> int:
+    """How many of the first documents reach `_JOINED_BYTES`."""
+    return bisect_left(list(accumulate(as_batch(documents).payload_sizes())), _JOINED_BYTES) + 1
 
 
 def _without_rebuilding(
