@@ -1,4 +1,4 @@
-"""WHERE, NEXT, absences and totals against Esper, which gets the accepted documents in the order of time.
+"""WHERE, NEXT, absences and totals against Esper, which gets the documents in the order of time.
 
 Nothing here uses the brute-force definition, so that a misreading of the language cannot hide in both.
 """
@@ -25,7 +25,9 @@ pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800)]
 POPULATIONS, SUBSCRIPTIONS, DOCUMENTS = 3, 200, 400
 END_MS = 1_000_000
 FIELDS = {"doc": str, "line": str, "k": str, "v": float, "amount": Decimal}
-TYPES = {"A": FIELDS, "B": FIELDS, "Probe": {"k": str}}
+LATE_FIELDS = {"k": str, "v": float, "watermark": float, "request": float}
+"""A line of a late document, with the watermark at its arrival, and the largest `v` of its requests with that key."""
+TYPES = {"A": FIELDS, "B": FIELDS, "LateA": LATE_FIELDS, "LateB": LATE_FIELDS, "Probe": {"k": str}}
 
 CONDITIONS = {
     "": "true",
@@ -88,8 +90,13 @@ def subscription(random: Random) -> Subscription:
     if kind == "NOT FOLLOWED BY":
         # With a parameter in this filter's condition, Esper misses partners once several such statements are deployed.
         condition = condition.replace("?:c:double", str(values["c"]))
-        fitting = PARTNER.format(right=right, more=f", {condition.replace('b.', '')}" if where else "")
-        epl = f"select a.doc, a.line, a.t from pattern [{LEFT} -> (timer:interval(?:w:long msec) and not {fitting})]"
+        more = f", {condition.replace('b.', '')}" if where else ""
+        fitting = PARTNER.format(right=right, more=more)
+        # A late reply counts while the deadline is open, unless it is a request too.
+        counts = f"{more}, watermark <= a.t + {window}, request < {values['low_a']}"
+        late = PARTNER.format(right=f"Late{right}", more=counts)
+        silence = f"timer:interval(?:w:long msec) and not {fitting} and not {late}"
+        epl = f"select a.doc, a.line, a.t from pattern [{LEFT} -> ({silence})]"
     else:
         # NEXT takes partners until a millisecond after the first, which keeps all that are simultaneous.
         stop = f" and not ({partner} -> timer:interval(1 msec))" if kind == "NEXT" else ""
@@ -118,12 +125,17 @@ def messages(random: Random) -> list[Message]:
 
 
 def events(arrived: Sequence[Message], lateness_ms: int) -> Iterator[Event]:
-    """An event for each line of each accepted document. Probes read each key's totals before and after each time."""
+    """An event for each line of each document. Probes read each key's totals before and after each time."""
     accepted, largest = set(), 0
     for message in arrived:
         if message.time_ms >= largest - lateness_ms:
             accepted.add(message)
             largest = max(largest, message.time_ms)
+            continue
+        for line in message.lines:
+            request = max(other.v for other in message.lines if other.k == line.k) if message.type == "A" else -1
+            values = line.k, *map(float, (line.v, largest - lateness_ms, request))
+            yield Event(message.time_ms, f"Late{message.type}", values)
     for time_ms, group in groupby(sorted(accepted, key=lambda one: (one.time_ms, one.id)), lambda one: one.time_ms):
         lines = [
             Event(time_ms, message.type, (message.id, str(number), line.k, float(line.v), Decimal(line.amount)))
@@ -165,7 +177,8 @@ def test_random_populations_agree_with_esper() -> None:
             random = Random(seed)
             subscriptions = [subscription(random) for _ in range(SUBSCRIPTIONS)]
             arrived, lateness_ms = messages(random), (0, 20, 100)[seed % 3]
-            esper.load(TYPES, [one.statement for one in subscriptions], list(events(arrived, lateness_ms)), END_MS)
+            in_order = sorted(events(arrived, lateness_ms), key=lambda event: event.time_ms)
+            esper.load(TYPES, [one.statement for one in subscriptions], in_order, END_MS)
             wanted = Counter(by_esper(subscriptions, esper.answers()))
 
             broker = Broker(join_runs.settings(lateness_ms * 1_000))
