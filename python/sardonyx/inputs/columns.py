@@ -53,7 +53,8 @@ class DocumentColumns(DocumentBatch):
         """A document, or the columns of some."""
         if isinstance(rows, slice):
             columns = (self.ids[rows], self.payloads[rows], self.times_us[rows], self.stream, self.arrival)
-            return DocumentColumns(*columns, *(own and own[rows] for own in (self.trees, self.facts, self.originals)))
+            read = (self.trees and self.trees[rows], self.facts and self.facts[rows])
+            return DocumentColumns(*columns, *read, self.originals and self.originals[rows])
         row = range(len(self))[rows]
         return next(iter(self[row : row + 1]))
 

@@ -496,9 +496,12 @@ class Publisher:
         """
         shared, joined, join = Matches(), Matches(), None
         given, documents = documents, documents[: min(most, _MANY_DOCUMENTS)]
-        if self._tenant_joins.is_used:
+        if self._tenant_joins.may_read(as_batch(documents).streams()) or self._matched_ahead is not None:
             documents = documents[: _joined_together(documents)]
             join = self._tenant_joins.joiner(documents, self._suspender.withhold, joining.admit)
+        is_limited = join is not None or self._fair.has_transformations
+        if is_limited and self._joins.is_used:  # these joins then get a few documents at a time
+            documents = DocumentList(documents)
         private = {stream for stream in as_batch(documents).streams() if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
         if self._matched_ahead is not None:
@@ -506,7 +509,7 @@ class Publisher:
         can_split = True
         while count < len(documents) and (size < UNWRITTEN_SIZE or (count < matched and not can_split)):
             if count == matched:
-                limit = UNWRITTEN_SIZE - size if join is not None or self._fair.has_transformations else None
+                limit = UNWRITTEN_SIZE - size if is_limited else None
                 more, matches = self._match_shared(joining, documents[count:], private, limit)
                 matched, size = matched + more, size + matches.size()
                 # Results of the operator's joins cannot be split by document, but these joins get small batches.

@@ -74,7 +74,7 @@ class IndexWriter:
         if len(keys) < sum(arrival.documents for arrival in arrivals):
             unknown = f" AND number NOT IN ({', '.join(map(str, keys))})" if keys else ""
             with self._store.reading() as connection:
-                rows = engines.fetch_binary(connection, _PAYLOADS[connection.dialect.name] + unknown, cursor, last)
+                rows += engines.fetch_binary(connection, _PAYLOADS[connection.dialect.name] + unknown, cursor, last)
         for number, stream, payload in rows:
             payloads[stream][number] = payload
         for stream, by_number in payloads.items():

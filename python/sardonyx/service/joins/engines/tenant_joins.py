@@ -54,6 +54,8 @@ class TenantJoins(JoinMemory):
         super().__init__(store, settings.broker.joins, keep_days, clock.now)
         self._patterns = QuietBroker(within(settings.broker, settings.quotas))
         self._match_patterns = BrokerMatcher(self._patterns)
+        self._routed_streams: set[object] = set()
+        """The streams that a tenant's join reads, or has read since the service started."""
         self._reception = Reception(settings.broker.joins)
         self._engines: dict[str, TenantEngine] = {}
         self.is_excused: Callable[[str], bool] = lambda _prefix: False
@@ -73,6 +75,10 @@ class TenantJoins(JoinMemory):
     def is_used(self) -> bool:
         """Whether any tenant has a join."""
         return bool(self._engines)
+
+    def may_read(self, streams: Iterable[str | None]) -> bool:
+        """False if no tenant's join reads any of these streams."""
+        return self.is_used and not self._routed_streams.isdisjoint(streams)
 
     @property
     def subscriptions(self) -> int:
@@ -136,6 +142,7 @@ class TenantJoins(JoinMemory):
 
     def _register_patterns(self, rows: list[dict[str, object]]) -> None:
         index = self._patterns.index
+        self._routed_streams.update(row["stream"] for row in rows)
         if refused := index.register(pa.Table.from_pylist(rows, tabular.SCHEMA)):  # larger than a query may be
             index.register(
                 pa.Table.from_pylist([rows[position] | {"query": "/*"} for position, _, _ in refused], tabular.SCHEMA)
@@ -176,7 +183,7 @@ class TenantJoins(JoinMemory):
         `withhold` is called with the subscriptions to suspend, as in `FairMatcher`. `admit` is called with the
         documents and their routes, and returns the routes of the documents to join now.
         """
-        routes = self._route(documents)
+        routes: Routes = self._route(documents)
         # Taking one object out of columns costs several times as much as its share in making all of them.
         objects = list(documents) if sum(map(len, routes.values())) > len(documents) // 8 else documents
         routes = admit(objects, routes)
