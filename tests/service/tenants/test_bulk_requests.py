@@ -415,7 +415,9 @@ def test_joins_leave_the_other_documents_in_arrow(site, request, monkeypatch, ma
     assert [n for n, answer in enumerate(first) if "pairs" in str(answer.get("subscriptions"))] == [200, 1199]
     assert [n for n, answer in enumerate(repeated) if "warning" in answer] == [101]
     assert "pairs" in str(restarted["subscriptions"])
-    assert objects[0] < 100 < 2400 < objects[1] or owners == ["operator", "tenant"]
+    if owners != ["operator", "tenant"]:  # with both, the documents are objects throughout
+        # Each document that is routed to a tenant becomes one object, while its outcome stays in Arrow.
+        assert objects[0] < 100 + len(rows) * (owners == ["tenant"]) < 2400 < objects[1]
 
 
 def test_joins_on_another_stream_cost_few_objects_and_no_parse(site, made):
