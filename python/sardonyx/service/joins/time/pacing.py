@@ -17,6 +17,7 @@ from functools import cache
 from itertools import accumulate
 from typing import NamedTuple
 
+from sardonyx.inputs.batch import as_batch
 from sardonyx.joins.engine import JoinEngine, StreamSet
 from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.progress import InputProgress
@@ -151,7 +152,7 @@ class Pacing:
         if not (timekeeper.has_inputs or queued) or (engine := self._deadlines.engine(owner)) is None:
             return {}
         size, thresholds = _state_bytes(engine), self._thresholds(owner, engine)
-        costs = [_estimated_bytes(len(document.payload or b"")) for document in documents]
+        costs = list(map(_estimated_bytes, as_batch(documents).payload_sizes()))
         has_backlog = timekeeper.has_backlog(owner)
         if not queued and size + sum(costs) < (thresholds.for_backlogs if has_backlog else thresholds.for_all):
             return {}
