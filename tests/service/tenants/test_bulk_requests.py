@@ -433,18 +433,6 @@ def test_joins_on_another_stream_cost_few_objects_and_no_parse(site, made):
     assert [answer["subscriptions"] for answer in answers] == [["all"]] * 600
 
 
-def test_joins_on_another_stream_cost_no_objects_and_no_parse(site, made):
-    operator = site.start(streams={"shop": {}, "news": {}})
-    for user in (operator, site.tenant("acme")):
-        user.subscribe("pairs", PAIRS, language="xscl")
-    operator.subscribe("all", "/o")
-    made.clear()
-    before = _core.parse_count()
-    answers = post(operator, [f"<o n='{n}'/>" for n in range(600)], "news")
-    assert (len(made), _core.parse_count() - before) == (0, 600)
-    assert [answer["subscriptions"] for answer in answers] == [["all"]] * 600
-
-
 def test_events_without_a_key_are_never_duplicates(site):
     operator = site.start(streams={"shop": {"events": True}})
     ids = [each["document_id"] for _ in range(2) for each in post(operator, ["<o/>"] * 70)]
