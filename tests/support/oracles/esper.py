@@ -6,6 +6,7 @@ and needs a JDK.
 
 from __future__ import annotations
 
+import os
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -53,7 +54,11 @@ class Esper:
         libraries = jars(f"esper-{VERSION}", *modules)
         # The throughput collector has the cheapest write barrier.
         command = ["java", "-XX:+UseParallelGC", "-cp", libraries / "*", Path(__file__).with_name("EsperProcess.java")]
-        self._child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8")
+        # The options for the short JVMs of tests choose another collector, with which this JVM would not start.
+        environment = {name: value for name, value in os.environ.items() if name != "JDK_JAVA_OPTIONS"}
+        self._child = subprocess.Popen(
+            command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
+        )
 
     def __enter__(self) -> Self:
         return self
