@@ -41,6 +41,7 @@ def hints(tmp_path):
         ("/item[categry->a] JOIN{a = b, 1 h} /pump[k->b]", "xscl", ITEM, "a similar name: `category`"),
         ("/json[@type = 'Place']", "xpath", '{"@type": "Place"}', "the document has `_x0040_type`"),
         ("/json[detail.state = 'on']", "xpath3", '{"detail": {"state": "on"}}', "write `detail/state`"),
+        ("/body.content", "xpath", "<body><body.content/></body>", "`body.content` is further down"),
         ("/item[contains(category, 'Sport')]", "xpath", ITEM, "reads only the first of the 2 nodes"),
     ],
 )

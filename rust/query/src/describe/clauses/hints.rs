@@ -123,18 +123,18 @@ impl<'d> Explanation<'_, 'd, '_> {
         {
             return Some(hint);
         }
+        let is_further_down =
+            |hints: &mut Self| !hints.names(Step { axis: Axis::Descendant, ..bare }, nodes).is_empty();
         if let Some((outer, _)) = local.split_once('.')
             && names.iter().any(|name| *name.local == *outer)
+            && !is_further_down(self)
         {
             let path = local.replace('.', "/");
             return Some(format!(
                 "`{local}` is one name, and the steps of a path have `/` between them: write `{path}`"
             ));
         }
-        if step.axis == Axis::Child
-            && nodes == [NodeRef::ROOT]
-            && !self.names(Step { axis: Axis::Descendant, ..bare }, nodes).is_empty()
-        {
+        if step.axis == Axis::Child && nodes == [NodeRef::ROOT] && is_further_down(self) {
             return Some(format!(
                 "a path starts above the root element, also without `/`, and `{local}` is further down: begin the path \
                  with `//`"
