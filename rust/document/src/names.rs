@@ -45,7 +45,7 @@ pub(super) enum Link {
     Sibling,
 }
 
-/// The place of a name in a document, from which the name is predicted. It is an index into the cache's `slots`.
+/// The place of a name in a document, from which the name is predicted. It is a hash that selects a slot of the cache.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Context(u32);
 
@@ -53,6 +53,7 @@ impl Context {
     /// The place after the name `before`, which lies directly in the element `outer`. Both are entries.
     #[inline(always)]
     pub(super) fn new(outer: u32, before: u32, link: Link) -> Context {
+        // There are three links, so the places in one element stay apart. The prime spreads the elements.
         Context(outer.wrapping_mul(613).wrapping_add(before.wrapping_mul(3)).wrapping_add(link as u32))
     }
 }

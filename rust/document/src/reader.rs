@@ -33,7 +33,8 @@ pub(super) struct Bounds {
     pub(super) name_bytes: usize,
     pub(super) text_bytes: usize,
     pub(super) nested_text_bytes: usize,
-    /// Up to this many nodes, the limit is too far away for the document's text nodes to reach it.
+    /// The limit on nodes, less one for each byte of the source. Below it, the loop for short texts may add nodes
+    /// without a check.
     few_nodes: usize,
     /// Whether the document may be large enough to reach a limit on text, values or nodes.
     pub(super) is_tight: bool,

@@ -176,9 +176,9 @@ impl<'a> Decider<'a> {
             let HitVerdicts { possible, somewhere: satisfied, .. } = self.hit_verdicts(group, block);
             let rows_of = |bits| set_bits(bits).map(|bit| group.signature.rows.start + block[bit as usize]);
             rows_of(satisfied).for_each(|row| append(&mut self.decisions.satisfied, self.view.subscriptions_of(row)));
-            self.decisions.rows.decided += block.len() as u64;
-            for row in rows_of(possible & !satisfied) {
-                self.decisions.rows.decided -= 1;
+            let undecided = possible & !satisfied;
+            self.decisions.rows.decided += block.len() as u64 - u64::from(undecided.count_ones());
+            for row in rows_of(undecided) {
                 if walker.computed_state.is_any_unknown(group.operands(row).iter()) {
                     remaining.push((group.signature.number, row..row + 1));
                 } else {

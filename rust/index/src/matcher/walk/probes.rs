@@ -103,7 +103,8 @@ pub(crate) struct ValueCache {
     /// The queue of values that may equal a string constant, with their hashes.
     strings: Vec<(u64, QueuedString)>,
     computed_bytes: Vec<u8>,
-    /// Guesses where a node's value is in `strings`, by the low bits of its number.
+    /// Guesses where a node's value is in `strings`, by the low bits of its number. It is used as one flat array, and
+    /// is nested only because longer arrays lack `Default`.
     positions: [[u8; 32]; 16],
 }
 
