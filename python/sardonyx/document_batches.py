@@ -285,7 +285,10 @@ class Batches:
     def publish_columns(
         self, documents: DocumentColumns, ids: NotificationIds, shares: int
     ) -> Iterator[tuple[DocumentColumns, MatchReport, PublishReport]]:
-        """Publish repaired documents in parts. Yields each part with its matches, and with what joins have caused."""
+        """Publish repaired documents in parts. Yields each part with its matches, and with the results of joins.
+
+        It is for the service, which has its own clock and its own checks of the first documents.
+        """
         self._engine.has_joined = True
         for start in range(0, len(documents), _PUBLISH_DOCUMENTS):
             found, part = _Report(ids), documents[start : start + _PUBLISH_DOCUMENTS]

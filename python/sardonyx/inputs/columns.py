@@ -92,8 +92,8 @@ class DocumentColumns(DocumentBatch):
     def has_distinct_ids(self) -> bool:
         return len(self.ids.unique()) == len(self)
 
-    def has_instance_of(self, subclass: type[Document]) -> bool:  # noqa: ARG002
-        return False
+    def has_instance_of(self, subclass: type[Document]) -> bool:
+        return any(isinstance(original, subclass) for original in self.originals or ())
 
     def positions_of(self, ids: Collection[str]) -> list[int]:
         return list(pc.indices_nonzero(self.have_ids(ids)).to_pylist())

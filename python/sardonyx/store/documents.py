@@ -223,6 +223,8 @@ def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dic
     """As `_write_objects`."""
     sizes, count = documents.sizes(), len(documents)
     ends = pc.cumulative_sum(sizes)
+    if not ends[-1].as_py():  # SQLite's `substr` makes null of an empty blob
+        return _write_objects(connection, documents)
     if ends[-1].as_py() > _LARGE_BYTES:  # each statement copies its parameters
         if count == 1:
             return _write_objects(connection, documents)

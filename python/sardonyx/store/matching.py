@@ -53,7 +53,7 @@ class Matches:
     columns: FanOutColumns | None = None
     """Holds `ids` and `results` in Arrow, until either is used."""
     is_joined: bool = False
-    """Whether joins got the documents in the pass that found `ids`, which then precede `notifications` in the log."""
+    """Whether `ids` come from a pass that also ran joins. A document's `ids` then precede its `notifications`."""
 
     @property
     def ids(self) -> dict[str, Sequence[str]]:

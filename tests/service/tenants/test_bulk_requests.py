@@ -353,6 +353,17 @@ def test_unusual_lines_leave_the_others_in_arrow(site, request, monkeypatch, mad
     assert parses <= parses_of_objects
 
 
+def test_a_long_run_of_empty_lines_is_refused_line_by_line(site, request, monkeypatch):
+    rows = [{"document_id": str(n), "payload": "<o/>" if n < 448 else ""} for n in range(512)]
+    rows[448]["document_id"] = "0"  # a repeated id begins a new run
+
+    def run(site):
+        return [post(site.start(SimulatedClock(), streams={"shop": {}}), rows)]
+
+    (answers,) = on_both_paths(site, request, monkeypatch, run)
+    assert [answer.get("status") for answer in answers] == [None] * 448 + [409] + [422] * 63
+
+
 @on_both
 def test_envelopes_leave_the_others_in_arrow(site, request, monkeypatch, made):
     objects = []

@@ -81,7 +81,8 @@ class DocumentIndex:
         self._writer = IndexWriter(self._store, self._profiles, self._read_keys, self._noted_keys)
         self._writing, self._noting = threading.Lock(), threading.Lock()
         self._noted: dict[datetime | None, tuple[pa.RecordBatch, int, int]] = {}
-        """By arrival, the facts of a request, their last number and their size. A failover may reuse mere numbers."""
+        """The facts of each request, their last document number and their size. The key is the request's arrival,
+        because a failover may issue the same numbers again."""
         self.is_wanted = False
         """Whether anybody has opened the page Documents since the service started."""
 

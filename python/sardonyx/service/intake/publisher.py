@@ -471,7 +471,7 @@ class Publisher:
             if not count:
                 fired.postponed = len(documents)
                 return joining.logged_with(fired)
-            if self._with_lookups or joining.has_waiting(OPERATOR):  # both read every document singly
+            if self._with_lookups or joining.has_waiting(OPERATOR):  # look-ups and pacing read single documents
                 documents = DocumentList(documents)
         if self._tenants or joining.has_waiting(OPERATOR):
             count, matches, joined = self._match_some(joining, documents, count)
