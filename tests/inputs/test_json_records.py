@@ -35,6 +35,14 @@ def test_a_leading_comment_is_named(comment):
     assert read(comment + b'{"xml": "<a/>"}\n', "a")[0] == [b"<a/>"]
 
 
+def test_xml_in_json_strings_is_not_read_with_their_escapes():
+    lines = "\n".join(json.dumps({"payload": f"<r><a>{name}</a></r>"}) for name in ("Miller", "Müller", "Mil\nler"))
+    (plain, *refused), _ = read(lines.encode(), "a", Limits())
+    assert plain == b"<a>Miller</a>"
+    assert ["quoted in JSON" in message for message in refused] == [True, True]
+    assert read(rb"[10:00] <a>C:\orders</a>", "a", Limits())[0] == [rb"<a>C:\orders</a>"]
+
+
 class Dribble:
     """A stream that has only a few bytes at a time, so that tokens are cut at the end of the splitter's buffer."""
 

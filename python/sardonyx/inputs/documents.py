@@ -217,6 +217,7 @@ class FileReader:
             content = Stream(with_repaired_encoding(member.content, repairs)) if self.limits.repair else member.content
             splitter = _core.Splitter(content, record, run_bytes, self.limits.for_core())
             runs = self.xml_records(splitter, member.suffix, name, warn)
+            runs = map(_without_escapes, each_item(runs)) if is_json else runs
         count, failure, has_objects = 0, None, False
         try:
             for run in runs:
@@ -292,6 +293,14 @@ class FileReader:
         if self.entities is None or self.limits.doctype == "forbid" or _core.is_json(payload):
             return payload
         return self.entities.declare(payload)
+
+
+def _without_escapes(item: Item) -> Item:
+    """A record from a JSON string, or an error if the string's escapes would end up in its values."""
+    if isinstance(item.payload, bytes) and b"\\" in item.payload:
+        message = "the record is quoted in JSON, and has escapes with a backslash: take the XML out of the JSON first"
+        return item._replace(payload=unreadable(message))
+    return item
 
 
 def _is_empty_dump(head: bytes) -> bool:
