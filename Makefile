@@ -270,7 +270,7 @@ bench: release-core $(VENV)/.measuring ## the benchmarks at a size that takes mi
 bench-full: release-core $(VENV)/.measuring ## the benchmarks at full size (hours)
 	$(BIN)/python -m benchmarks --full
 
-papers: release-core ## repeat the main experiment of each of the five papers (about 8 minutes after the build)
+papers: release-core ## repeat the main experiment of each of the five papers (about 5 minutes after the build)
 	$(BIN)/python -m benchmarks --papers --output benchmarks/results/papers
 
 figures: release-core $(VENV)/.measuring ## measure the README's figures and the main comparisons of docs/benchmarks.md (about half an hour)
