@@ -81,6 +81,14 @@ def test_common_words_with_rare_exclusions_are_decided_by_their_hits() -> None:
     assert (broker.stats()["verified_rows"], broker.stats()["columnar_rows"]) == (0, 0)
 
 
+def test_columns_compare_the_ages_that_go_with_one_word() -> None:
+    form = "/i[sx:contains-words(t, 'w{}') and xs:dateTime(at) > current-dateTime() - xs:dayTimeDuration('P{}D')]"
+    broker = Broker()
+    broker.register_many((str(n), form.format(n % 100, n + 1), "xpath3") for n in range(3_000))
+    assert len(broker.match("<i><t>w7 news</t><at>9000-01-01T00:00:00Z</at></i>")) == 30
+    assert broker.stats()["columnar_rows"] > 20
+
+
 def test_columns_judge_many_rows_that_are_found_in_the_same_records() -> None:
     form = "//i[(k = 'a' or k = 'b') and (p - {0}) * (p - {0}) < 0.01]"
     broker = limited([form.format(number / 2) for number in range(2_000)], 400_000)

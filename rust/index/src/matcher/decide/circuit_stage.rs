@@ -23,6 +23,8 @@ use std::ops::Range;
 /// The estimated columnar cost for each gate and branch node, in units of the budget, if the circuit has a `contains`
 /// test.
 const SEARCH_GATE_COST: u64 = 256;
+/// The same estimate if the circuit also needs the evaluator. Hit bits then accept few rows, so columns pay off sooner.
+const EVALUATED_SEARCH_GATE_COST: u64 = 64;
 /// The same estimate for a circuit without a `contains` test.
 const COMPARE_GATE_COST: u64 = 4;
 /// This many rows add one unit to the columnar cost at each branch node.
@@ -145,7 +147,11 @@ impl<'a> Decider<'a> {
         let hits = DocumentHits { document: self.document, hit_nodes: &self.walker.hit_nodes, hit_lookup };
         for group in groups {
             let branch_nodes = group.branches().map(|branch| hits.count(branch)).fold(1, usize::max) as u64;
-            let gate_cost = if group.circuit.searches { SEARCH_GATE_COST } else { COMPARE_GATE_COST };
+            let gate_cost = match group.circuit.searches {
+                true if group.circuit.evaluates() => EVALUATED_SEARCH_GATE_COST,
+                true => SEARCH_GATE_COST,
+                false => COMPARE_GATE_COST,
+            };
             let node_cost = gate_cost * group.circuit.gates.len() as u64 + group.count / ROWS_PER_UNIT;
             group.column_cost = Some(branch_nodes * node_cost);
         }
