@@ -26,6 +26,10 @@ def notifications(made, subscription, query, grace_us=0):
     return [*found, *broker.advance(join_runs.timestamp(10**17))]
 
 
+def marks_by_id(*arguments):
+    return {found.notification_id: found.uncertainty for found in notifications(*arguments)}
+
+
 @rounds(60, 2000, few=60)
 def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
     met = Counter()
@@ -41,15 +45,19 @@ def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
                 query = replace(query, operators=(*query.operators[:-1], last := replace(last, window_us=1)))
             untied = {None, "before_start"} if (last.lower_us or 0) < 0 else {None}
             if last.is_look_back and Plan(query).is_reflexive(len(query.operators), subscription):
-                marks = {found.uncertainty for found in notifications(made, subscription, query, grace_us)}
-                assert marks <= untied
+                assert set(marks_by_id(made, subscription, query, grace_us).values()) <= untied
                 continue
             wider = replace(last, lower_us=min(-grace_us, last.lower_us or 0))
-            certain = notifications(made, subscription, replace(query, operators=(*query.operators[:-1], wider)))
-            found = notifications(made, subscription, query, grace_us)
-            ids = {each.notification_id for each in found if each.uncertainty in untied}
-            assert ids == {each.notification_id for each in certain}, (seed, to_text(query))
-            met.update(each.uncertainty for each in found)
+            kept = marks_by_id(made, subscription, replace(query, operators=(*query.operators[:-1], wider)))
+            found = marks_by_id(made, subscription, query, grace_us)
+            assert kept.keys() <= found.keys(), (seed, to_text(query))
+            for name, mark in found.items():
+                # A notification has one mark, and that of a late document prevails.
+                if name not in kept:
+                    assert mark in ("tie", "unread_input"), (seed, to_text(query))
+                else:
+                    assert mark in ({"unread_input"} if kept[name] == "unread_input" else untied), seed
+            met.update(found.values())
     assert met[None] > count < 10 * met["tie"], met
 
 
