@@ -51,6 +51,13 @@ def test_the_row_of_a_linked_table_is_its_element():
     assert columns(content, explode="line.tax") == ["id", "line__id", "line__tax___k", "line__tax_value_", "tax"]
 
 
+def test_a_long_table_name_loses_whole_steps():
+    outer, inner = "Transaction" * 6, "Settlement" * 5
+    lines = f"<{outer}><{inner}><line>1</line><line>2</line></{inner}></{outer}>"
+    tables = read_tables(f"<r><a>{lines}</a><b>{lines}</b></r>".encode(), names="path", linked=True)
+    assert [name.rpartition("_")[0] for name in dict(tables) if "line" in name] == 2 * [f"{inner}__line"]
+
+
 def test_a_record_with_its_ancestors_has_the_names_of_the_whole_file():
     content = "<row id='1'><n>1</n></row>"
     assert columns(content, record="row") == ["_id", "n"]

@@ -109,7 +109,8 @@ class PathNames:
         if field.role not in ("node", "rows") or not name:
             name = f"{name}_" * bool(name) + ("value_" if field.role == "node" else f"{field.role}_")
         if field.is_array and self._linked and len(name.encode()) > _LONGEST_TABLE_NAME:
-            name, is_usual = name.encode()[-_LONGEST_TABLE_NAME:].decode(errors="ignore"), False
+            end = name.encode()[-_LONGEST_TABLE_NAME:].decode(errors="ignore")
+            name, is_usual = end.partition("__")[2] or end, False
         return name if is_usual else self._with_hash(name, field, start)
 
     def _split(self, step: str) -> tuple[str, str]:
