@@ -21,6 +21,10 @@ from sardonyx.store.charsets import charset_of
 
 _analyse_route = routing.get_dependant
 _analysed_routes = {}
+_make_body_field = routing._get_body_field
+_body_fields = {}
+_return_type = routing.get_typed_return_annotation
+_return_types = {}
 _compile_template = jinja2.Environment.compile
 _compiled_templates = {}
 _compile_statement = ClauseElement._compile_w_cache
@@ -36,6 +40,22 @@ def _analyse_route_once(*, path, call, **options):
         _analysed_routes[key] = replace(_analyse_route(path=path, call=call, **options), call=None)
     analysed = _analysed_routes[key]
     return replace(analysed, call=call, dependencies=list(analysed.dependencies))
+
+
+def _make_body_field_once(*, body_params, **options):
+    """A form's fields become a new Pydantic class. The fields are those of `_analyse_route_once`, so they recur."""
+    key = *map(id, body_params), *options.items()
+    if key not in _body_fields:  # the entry keeps the fields alive, so that no other object gets their ids
+        _body_fields[key] = _make_body_field(body_params=body_params, **options), list(body_params)
+    return _body_fields[key][0]
+
+
+def _return_type_once(call):
+    if not hasattr(call, "__code__"):
+        return _return_type(call)
+    if (key := (call.__code__, call.__module__, call.__annotations__.get("return"))) not in _return_types:
+        _return_types[key] = _return_type(call)
+    return _return_types[key]
 
 
 def _compile_template_once(environment, source, name=None, filename=None, *more, **options):
@@ -61,6 +81,8 @@ def _compile_statement_once(statement, dialect, *, compiled_cache, **options):
 def _compiled_once() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(routing, "get_dependant", _analyse_route_once)
+        patch.setattr(routing, "_get_body_field", _make_body_field_once)
+        patch.setattr(routing, "get_typed_return_annotation", _return_type_once)
         patch.setattr(routing, "create_model_field", cache(routing.create_model_field))
         patch.setattr(jinja2.Environment, "compile", _compile_template_once)
         patch.setattr(ClauseElement, "_compile_w_cache", _compile_statement_once)
