@@ -225,8 +225,6 @@ list-soak: ## list the parts of `make soak`, each of at most 30 minutes on two i
 soak-%: release-core
 	JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(PYTEST) -m soak --soak-part $* -o faulthandler_timeout=0 $(RECORDED)
 
-# Esper chooses its own garbage collector, and a JVM refuses two.
-soak-core soak-joins: SHORT_JVM :=
 soak-service: browser
 soak-wheel: wheel
 soak-service-kills: pgbouncer
