@@ -29,6 +29,11 @@ OTHERS = InOrder([Together([InOrder(["servers", Together(["spark", "long"])]), "
 _UNVERIFIED = "-XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
 """The tiers do not verify the bytecode of Spark and Kafka at every start. The demo and the soak do."""
 
+_DIRECT_SPAWN = "-Djdk.lang.Process.launchMechanism=vfork"
+"""Hadoop starts `chmod` or `readlink` for every file, and the JVM would start a helper program before each."""
+
+_HUGE_PAGES = Path("/sys/kernel/mm/transparent_hugepage/enabled")
+
 
 def command(tier, *, has_neighbour=False):
     """The arguments that run a tier. With `has_neighbour`, another tier of Python tests runs beside it."""
@@ -50,7 +55,9 @@ def _files_that_mention(word):
 
 
 def _environment(tier):
-    options = [os.environ.get("JDK_JAVA_OPTIONS", ""), _UNVERIFIED]
+    options = [os.environ.get("JDK_JAVA_OPTIONS", ""), _UNVERIFIED, _DIRECT_SPAWN]
+    if _HUGE_PAGES.exists() and "[madvise]" in _HUGE_PAGES.read_text():  # a process gets them only on request
+        options.append("-XX:+UseTransparentHugePages")
     if tier == "spark":  # `make` has written this archive, which halves the start of a JVM
         options.append(f'-XX:SharedArchiveFile="{Path(sys.prefix, "spark-classes.jsa")}"')
     return os.environ | {"JDK_JAVA_OPTIONS": " ".join(options)}
