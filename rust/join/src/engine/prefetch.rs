@@ -5,6 +5,7 @@
 //! `black_box` keeps the compiler from removing unused reads.
 //!
 //! Prefetching serves the workload of the benchmark `esper`, in which each of 10,000 customers has a pattern.
+//! Without it, that workload takes about a third longer.
 
 use super::Engine;
 use super::publish::ExtractedDocument;

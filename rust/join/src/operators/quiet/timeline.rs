@@ -211,6 +211,9 @@ impl Timeline {
 
     /// Whether a result has so few members, and the timeline so many entries, that bursts are cheaper. This happens if
     /// the audiences seldom overlap. `queued` further entries are about to be added.
+    ///
+    /// It serves rules with `QUIET` in which each of 10,000 subscribers watches a narrow band of values, such as a
+    /// price range in the right block of `NEXT`. With the timeline alone, they take over four times as long.
     pub(super) fn prefers_bursts(&self, result: GroupResult<'_>, queued: usize) -> bool {
         let narrow_count = result.members.root().count() / NARROW_SHARE;
         let mut room = narrow_count.min((self.entries.len() + queued) / ENTRIES_PER_BURST);
