@@ -146,9 +146,11 @@ fn prefetch_queries(population: &Population, engine: &Engine, pairs: &[LikelyPai
     subscriptions.iter().for_each(|subscription| prefetch_text(&subscription.id));
 }
 
-/// Loads the first shape of each source.
+/// Loads the first keys and the first shape of each source.
 fn prefetch_shapes(sources: &[&Source]) {
     let plans = load(sources.iter().filter_map(|source| Some(&**source.by_shapes.get()?)));
+    plans.iter().flat_map(|plan| &plan.keys).filter_map(|keys| keys.keys().next()).for_each(prefetch);
+    plans.iter().filter_map(|plan| plan.shapes.keys().next()).for_each(prefetch);
     let shapes = load(plans.iter().filter_map(|plan| Some(&**plan.shapes.iter().next()?.1.first()?)));
     shapes.iter().for_each(|shape| shape.members.prefetch());
     load(shapes.iter().filter_map(|shape| shape.form.as_deref())).into_iter().for_each(Form::prefetch);
