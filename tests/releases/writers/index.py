@@ -1,6 +1,10 @@
-"""Saves indexes, generations and a join state with the installed release: `python index.py FOLDER`.
+"""Saves indexes, generations and a join state with the installed release.
+
+In the repository's root, with the Python of the release: `python -m tests.releases.writers.index FOLDER`.
 
 `expected.json` records what that release answered. The tests import the subscriptions and documents from here.
+The folder `searches`, beside FOLDER, gets an index of searches from a form with optional fields, which has hundreds of
+signatures. Its searches and documents are drawn at random, so the archive records them beside the answers.
 """
 
 import importlib
@@ -8,12 +12,16 @@ import importlib.util
 import json
 import shutil
 import sys
+import tempfile
 from collections.abc import Iterable
+from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from random import Random
 from typing import Any
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
+from tests.releases.archives import pack, write_lists
 
 NAMESPACES = {"p": "urn:p", "q": "urn:q"}
 DTD = "<!ELEMENT order (sku*, price)> <!ELEMENT sku (#PCDATA)> <!ELEMENT price (#PCDATA)>"
@@ -117,6 +125,125 @@ def populated(is_format_7: bool = False) -> Broker:
     return broker
 
 
+CITIES = ["Bern", "Köln", "Lyon"]
+KINDS = ["flat", "house", "loft", "room", "studio"]
+FEATURES = ["lift", "garden", "parking", "cellar"]
+WORDS = ["quiet", "bright", "lake view", "renovated", "Straße"]
+STREAMS = [None, "rent", "sale"]
+
+
+def _conditions(random: Random, language: str) -> list[str]:
+    """A condition for each field of the form, on a `listing`."""
+
+    def one_of(path: str, choices: list[str]) -> str:
+        values = [f"'{value}'" for value in random.sample(choices, random.randint(1, 3))]
+        if language == "xpath3":
+            return f"{path} = ({', '.join(values)})"
+        return f"({' or '.join(f'{path} = {value}' for value in values)})"
+
+    area = "xs:decimal(area)" if language == "xpath3" else "area"
+    least_price = random.randrange(400, 1500, 50)
+    word, other_word = random.sample(WORDS, 2)
+    return [
+        f"price >= {least_price}",
+        f"price <= {least_price + random.randrange(300, 1500, 50)}",
+        f"@rooms > {random.randint(0, 3)}.5",
+        f"{area} >= {random.randrange(20, 90, 5)}",
+        f"not({area} > {random.randrange(60, 140, 5)})",
+        one_of("kind", KINDS),
+        one_of("feature", FEATURES),
+        f"not({one_of('feature', FEATURES)})",
+        f"kind != '{random.choice(KINDS)}'",
+        random.choice(["balcony", "not(balcony)"]),
+        "@pets = 'true'",
+        f"sx:contains-words(text, '{word}')",
+        f"not(contains(text, '{other_word}'))",
+        f"""sx:search(text, '"{word}" -"{other_word}"')""",
+    ]
+
+
+def _search(random: Random, name: str) -> Subscription:
+    """A search with a few of the form's fields, in one of four spellings."""
+    language = random.choice(["xpath", "xpath3"])
+    conditions = [each for each in _conditions(random, language) if random.random() < 0.2]
+    if not conditions or random.random() < 0.8:
+        conditions.insert(0, f"city = '{random.choice(CITIES)}'")
+    spellings = [
+        f"/listing[{' and '.join(conditions)}]",
+        f"/listing[{']['.join(conditions)}]",
+        f"//listing[{' and '.join(reversed(conditions))}]",
+        f"/listings/listing[{']['.join(conditions)}]",
+    ]
+    return Subscription(name, random.choice(spellings), language, stream=random.choice(STREAMS))
+
+
+def _listing(random: Random) -> str:
+    """Its fields may be missing or repeated, and its numbers may be empty or words."""
+
+    def number(low: int, high: int, step: int) -> object:
+        return random.choice(["", "on request"]) if random.random() < 0.1 else random.randrange(low, high, step)
+
+    fields = [
+        ("city", random.choice(CITIES)),
+        *(("price", number(400, 2500, 50)) for _ in range(random.choice([1, 1, 1, 2]))),
+        ("area", number(20, 140, 5)),
+        ("kind", random.choice(KINDS)),
+        *(("feature", feature) for feature in random.sample(FEATURES, random.randint(0, 3))),
+        *([("balcony", "")] * random.randint(0, 1)),
+        ("text", ", ".join(random.sample(WORDS, 2)).capitalize()),
+    ]
+    children = "".join(f"<{name}>{value}</{name}>" for name, value in fields if random.random() < 0.9)
+    return f"<listing rooms='{random.randint(1, 5)}' pets='{random.choice(['true', 'false'])}'>{children}</listing>"
+
+
+def outcomes(broker: Broker, documents: Iterable[Document]) -> list[list[Any]]:
+    """For each document, its id, the subscriptions that it notifies, and those with a dead letter and its kind."""
+    found = []
+    for document in documents:
+        report = broker.publish(document)
+        notified = sorted(one.subscription_id for one in report.notifications)
+        undecided = sorted([one.subscription_id, one.kind] for one in report.dead_letters)
+        found.append([document.document_id, notified, undecided])
+    return found
+
+
+def save_searches(archive_file: Path) -> None:
+    """The searches are registered in several steps, and some are then removed or replaced."""
+    random = Random(6)
+    broker = Broker()
+    searches = [_search(random, f"s{number}") for number in range(700)]
+    # A popular form gives one signature a long table.
+    searches += [
+        Subscription(f"s{700 + number}", f"/listing[city = '{CITIES[number % 3]}'][price <= {400 + 7 * number}]")
+        for number in range(300)
+    ]
+    random.shuffle(searches)
+    for part in (searches[:900], searches[900:990], searches[990:]):
+        assert not broker.register_many(part).refused
+    removed = searches[::13]
+    broker.unregister([each.subscription_id for each in removed])
+    for replaced in searches[1::130]:
+        broker.register(_search(random, replaced.subscription_id))
+    assert broker.stats()["tombstones"]
+
+    payloads = [_listing(random) for _ in range(45)]
+    payloads += [f"<listings>{''.join(_listing(random) for _ in range(4))}</listings>" for _ in range(15)]
+    documents = [Document(f"d{number}", payload, STREAMS[number % 3]) for number, payload in enumerate(payloads)]
+    with tempfile.TemporaryDirectory() as scratch:
+        broker.save(Path(scratch, "index.sdx"))
+        saved = Broker.load(Path(scratch, "index.sdx"))
+        assert saved.stats()["signatures"] > 400
+        assert outcomes(saved, documents) == outcomes(broker, documents)
+        recorded = {
+            "subscriptions": [asdict(broker[name]) for name in sorted(broker)],
+            "removed": [asdict(each) for each in removed],
+            "documents": [[each.document_id, each.payload, each.stream] for each in documents],
+            "outcomes": outcomes(saved, documents),
+        }
+        write_lists(recorded, Path(scratch, "expected.json"))
+        pack(Path(scratch), archive_file)
+
+
 def main(folder: Path) -> None:
     """Write the fixtures into a new folder."""
     folder.mkdir(parents=True)
@@ -141,6 +268,7 @@ def main(folder: Path) -> None:
         generations.pin(folder / "generations", folder / "checkpoint", batch)
     shutil.rmtree(folder / "generations" / "users")  # absolute paths
     (folder / "generations" / ".lock").unlink()
+    save_searches(folder.with_name("searches") / "searches.tar.xz")
 
 
 if __name__ == "__main__":
