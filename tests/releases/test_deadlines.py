@@ -10,19 +10,19 @@ import pytest
 from sardonyx import Broker, Subscription
 from tests.releases.archives import extract
 from tests.releases.writers import deadlines, late_replies
-from tests.releases.writers.deadlines import QUERIES, SINCE_0_4, Step, play
+from tests.releases.writers.deadlines import QUERIES, SINCE_0_4, SINCE_0_6, Step, play
 
 FIXTURES = Path(__file__).with_name("fixtures")
-FORMATS = {"65502f1": b"SDXJOIN4", "be2618e": b"SDXJOIN5", "49b9b82": b"SDXJOIN6"}
+FORMATS = {"65502f1": b"SDXJOIN4", "be2618e": b"SDXJOIN5", "49b9b82": b"SDXJOIN6", "cc5db0b": b"SDXJOIN7"}
 EXPECTED = {release: json.loads((FIXTURES / release / "deadlines/expected.json").read_text()) for release in FORMATS}
 # This total may lack a refused document. The release said so only in a dead letter, and now the total is marked too.
 EXPECTED["be2618e"]["undecided"][1][-1] = "unread_input"
 # The late shipment of order 5 now ends its deadlines, so the reader of the absences counts only two.
-for recorded in EXPECTED.values():
+for recorded in (EXPECTED[release] for release in ("65502f1", "be2618e", "49b9b82")):
     recorded["out of order"] = [
         row for row in recorded["out of order"] if ["order 5 at 5"] not in row and row[1] != "reader"
     ]
-SCENARIOS = deadlines.SCENARIOS | deadlines.SCENARIOS_SINCE_0_4
+SCENARIOS = deadlines.ALL_SCENARIOS
 
 each_scenario = pytest.mark.parametrize(
     ("release", "name"), [(release, name) for release in FORMATS for name in EXPECTED[release]]
@@ -79,7 +79,11 @@ def test_a_replay_of_all_documents_gives_the_ids_of_the_release(release: str, na
 
 @pytest.mark.parametrize(
     ("release", "name", "queries"),
-    [("65502f1", "in order", QUERIES), ("be2618e", "quiet periods and averages", SINCE_0_4)],
+    [
+        ("65502f1", "in order", QUERIES),
+        ("be2618e", "quiet periods and averages", SINCE_0_4),
+        ("cc5db0b", "forms, keyless totals and names", SINCE_0_6),
+    ],
 )
 def test_every_join_of_the_fixture_depends_on_the_state(release: str, name: str, queries: dict[str, str]) -> None:
     settings, before, after = SCENARIOS[name]

@@ -1,4 +1,4 @@
-"""Joins whose state release 49b9b82 shared between subscribers continue with its answers, ids and marks."""
+"""Joins whose state a release shared between subscribers continue with its answers, ids and marks."""
 
 import json
 import shutil
@@ -11,23 +11,40 @@ from sardonyx import Broker
 from tests.releases.archives import extract
 from tests.releases.writers import shared_joins
 from tests.releases.writers.deadlines import event, joins, play
-from tests.releases.writers.shared_joins import AFTER, FAMILIES, IN_BUCKETS, SETTINGS, subscription, subscriptions
+from tests.releases.writers.shared_joins import (
+    FAMILIES,
+    FAMILIES_OF_0_5,
+    FAMILIES_SINCE_0_6,
+    IN_BUCKETS,
+    SETTINGS,
+    UPGRADED_STEPS,
+    steps_after,
+    subscription,
+    subscriptions,
+)
 
-FIXTURE = Path(__file__).with_name("fixtures") / "49b9b82" / "shared_joins" / "states.tar.xz"
+FIXTURES = Path(__file__).with_name("fixtures")
+FORMATS = {"49b9b82": b"SDXJOIN6", "cc5db0b": b"SDXJOIN7"}
+CASES = [*(("49b9b82", name) for name in FAMILIES_OF_0_5), *(("cc5db0b", name) for name in FAMILIES)]
 
-each_family = pytest.mark.parametrize("name", FAMILIES)
+each_family = pytest.mark.parametrize(("release", "name"), CASES)
+each_family_in_buckets = pytest.mark.parametrize(
+    ("release", "name"), [(release, name) for release, name in CASES if name in IN_BUCKETS]
+)
 
 
 @pytest.fixture(scope="module")
 def families(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    extract(FIXTURE, folder := tmp_path_factory.mktemp("families"))
+    folder = tmp_path_factory.mktemp("families")
+    for release in FORMATS:
+        extract(FIXTURES / release / "shared_joins" / "states.tar.xz", folder / release)
     return folder
 
 
 @pytest.fixture
-def folder(families: Path, name: str) -> Path:
+def folder(families: Path, release: str, name: str) -> Path:
     """The files of one family. The tests share them."""
-    return families / name
+    return families / release / name
 
 
 @pytest.fixture
@@ -36,11 +53,11 @@ def expected(folder: Path) -> list[list[Any]]:
 
 
 @each_family
-def test_a_state_continues_with_its_index(folder: Path, expected: list[list[Any]]) -> None:
-    assert (folder / "joins.state").read_bytes().startswith(b"SDXJOIN6")
+def test_a_state_continues_with_its_index(release: str, name: str, folder: Path, expected: list[list[Any]]) -> None:
+    assert (folder / "joins.state").read_bytes().startswith(FORMATS[release])
     broker = Broker.load(folder / "index.sdx", SETTINGS)
     broker.restore_state(folder / "joins.state")
-    assert play(broker, AFTER) == expected
+    assert play(broker, steps_after(name)) == expected
 
 
 @each_family
@@ -51,11 +68,11 @@ def test_a_state_continues_when_registered_in_another_order_and_saved_again(
     first, second = Broker(SETTINGS), Broker(SETTINGS)
     assert not first.register_many(reversed(subscriptions(name))).refused
     first.restore_state(folder / "joins.state")
-    found = play(first, AFTER[:3])
+    found = play(first, steps_after(name)[:3])
     first.save_state(tmp_path / "joins.state")
     play(second, subscriptions(name))
     second.restore_state(tmp_path / "joins.state")
-    assert found + [[step + 3, *row] for step, *row in play(second, AFTER[3:])] == expected
+    assert found + [[step + 3, *row] for step, *row in play(second, steps_after(name)[3:])] == expected
 
 
 @each_family
@@ -68,27 +85,52 @@ def test_a_state_continues_while_subscribers_come_and_go(name: str, folder: Path
     for each in (broker, alone):
         assert not each.register_many(newcomers).refused
     staying = [row for row in expected if row[1] not in gone]
-    assert sorted(play(broker, AFTER), key=str) == sorted(staying + play(alone, AFTER), key=str)
+    assert sorted(play(broker, steps_after(name)), key=str) == sorted(staying + play(alone, steps_after(name)), key=str)
+
+
+@pytest.mark.parametrize("name", FAMILIES_OF_0_5)
+def test_a_state_continues_after_two_upgrades(name: str, families: Path) -> None:
+    """Release cc5db0b has continued the state of 49b9b82, whose joins keep their earlier layout."""
+    broker = Broker.load(families / "49b9b82" / name / "index.sdx", SETTINGS)
+    broker.restore_state(families / "cc5db0b" / name / "upgraded.state")
+    found = [[step + UPGRADED_STEPS, *row] for step, *row in play(broker, steps_after(name)[UPGRADED_STEPS:])]
+    expected = json.loads((families / "49b9b82" / name / "expected.json").read_text())["broker"]
+    assert found == [row for row in expected if row[0] >= UPGRADED_STEPS] != []
+
+
+@pytest.mark.parametrize("release", ["cc5db0b"])
+@pytest.mark.parametrize("name", FAMILIES_SINCE_0_6)
+def test_a_state_continues_until_its_windows_have_passed(name: str, folder: Path, tmp_path: Path) -> None:
+    """With a restart after every ten documents, it gives the answers of a broker that has never stopped."""
+    running = shared_joins.filled(name)
+    state = folder / "joins.state"
+    for first_hour in range(shared_joins.SAVED, 58, 10):
+        restarted = Broker.load(folder / "index.sdx", SETTINGS)
+        restarted.restore_state(state)
+        documents = shared_joins.documents(name, range(first_hour, first_hour + 10))
+        assert play(restarted, documents) == play(running, documents)
+        state = tmp_path / "joins.state"
+        restarted.save_state(state)
 
 
 @each_family
 def test_a_replay_of_all_documents_gives_the_ids_of_the_release(name: str, expected: list[list[Any]]) -> None:
     """Only the marks, which are the last field, may differ from those of a restored state."""
-    assert [row[:-1] for row in play(shared_joins.filled(name), AFTER)] == [row[:-1] for row in expected]
+    assert [row[:-1] for row in play(shared_joins.filled(name), steps_after(name))] == [row[:-1] for row in expected]
 
 
 @each_family
 def test_the_answers_depend_on_the_state_and_on_the_constants(
     name: str, folder: Path, expected: list[list[Any]]
 ) -> None:
-    without_state = play(Broker.load(folder / "index.sdx", SETTINGS), AFTER)
+    without_state = play(Broker.load(folder / "index.sdx", SETTINGS), steps_after(name))
     changed = {tuple(row[:4]) for row in expected} ^ {tuple(row[:4]) for row in without_state}
     assert len({subscription_id for _, subscription_id, *_ in changed}) >= 10
     told = {str([row[4] for row in expected if row[1] == each.subscription_id]) for each in subscriptions(name)}
     assert len(told) >= 5
 
 
-@pytest.mark.parametrize("name", IN_BUCKETS)
+@each_family_in_buckets
 def test_buckets_continue(name: str, folder: Path, tmp_path: Path) -> None:
     pytest.importorskip("pyspark")
     found = shared_joins.resume_buckets(name, shutil.copytree(folder / "buckets", tmp_path / "buckets"))
@@ -97,6 +139,7 @@ def test_buckets_continue(name: str, folder: Path, tmp_path: Path) -> None:
     assert sorted(row[3] for row in found) == sorted(row[3] for row in answers["broker"])
 
 
+@pytest.mark.parametrize("release", FORMATS)
 @pytest.mark.parametrize("name", ["averages", "quiet pairs"])
 def test_a_join_that_buckets_get_with_the_upgrade_knows_its_beginning(name: str, folder: Path, tmp_path: Path) -> None:
     pytest.importorskip("pyspark")
@@ -107,7 +150,7 @@ def test_a_join_that_buckets_get_with_the_upgrade_knows_its_beginning(name: str,
     assert marks == {"ship 1 at 20": "before_start", "ship 2 at 29": None}
 
 
-@pytest.mark.parametrize("name", IN_BUCKETS)
+@each_family_in_buckets
 def test_buckets_share_the_nodes_of_newcomers_beside_their_earlier_joins(
     name: str, folder: Path, tmp_path: Path
 ) -> None:
@@ -115,5 +158,5 @@ def test_buckets_share_the_nodes_of_newcomers_beside_their_earlier_joins(
     newcomers, alone = [subscription(name, number) for number in range(28, 36)], Broker(SETTINGS)
     assert not alone.register_many(newcomers).refused
     found = shared_joins.resume_buckets(name, shutil.copytree(folder / "buckets", tmp_path / "buckets"), newcomers)
-    expected = json.loads((folder / "expected.json").read_text())["buckets"] + play(alone, AFTER)
+    expected = json.loads((folder / "expected.json").read_text())["buckets"] + play(alone, steps_after(name))
     assert sorted(row[3] for row in found) == sorted(row[3] for row in expected)

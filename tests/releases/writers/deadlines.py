@@ -186,6 +186,59 @@ SCENARIOS_SINCE_0_4 = {
 }
 
 
+def _form(number: int) -> str:
+    """The conditions on a payment that one subscriber has filled in, out of three optional ones."""
+    optional = [
+        f"[shop = ('b', '{'ac'[number // 8]}')]",
+        f"[amount > {5 + number}]",
+        f"[card != '{'LM'[number // 8]}']",
+    ]
+    return "".join(condition for bit, condition in enumerate(optional) if number >> bit & 1)
+
+
+_FROM_A_FORM = {
+    "again": "/payment#[card->a] FOLLOWED BY{a = b, 20 h} /payment[card->b]",
+    "last": "/payment#[card->a] NOT FOLLOWED BY{a = b, 4 h} /payment[amount > 99][card->b]",
+    "spent": "/payment#[card->c][amount->v] GROUP{c, 20 h} HAVING sum(v) > 1000",
+    "turnover": "SELECT <r>{$total}</r> FROM /payment#[amount->v] GROUP{20 h} HAVING sum(v) > 1000",
+}
+_NAMED = "/order#[id->a] FOLLOWED BY{sx:mentions(t, a), 15 h} /note[text->t]"
+SINCE_0_6 = {
+    **{
+        f"{name} {number}": query.replace("#", _form(number))
+        for name, query in _FROM_A_FORM.items()
+        for number in (0, 1, 2, 5, 7, 9, 10, 13, 15)
+    },
+    "busy a or c": "/payment[shop = ('a', 'c')] GROUP{20 h} HAVING count() >= 4",
+    "busy b or c": "/payment[shop = ('b', 'c')] GROUP{20 h} HAVING count() >= 5",
+    "busy ever": "/payment[shop = ('a', 'c')] GROUP{INF} HAVING count() >= 5",
+    "named": _NAMED.replace("#", ""),
+    "small and named": _NAMED.replace("#", "[n = (3, 4)]"),
+    "unnamed": _NAMED.replace("#", "").replace("FOLLOWED", "NOT FOLLOWED"),
+    "named before": "/note[text->t] FOLLOWED BY{sx:mentions(t, a), 15 h} /ship[id->a]",
+}
+"""Subscribers who fill in different fields of a form, totals without a key, and names in a text."""
+_ADDITIONS = [
+    [],
+    [event("note", 5.5, id=7, text="Orders 1 and 4, not 2/2025"), event("payment", 9, card="N", amount=700, shop="b")],
+    [event("note", 11, id=8, text="See Nr.6")],
+    [event("note", 13, id=9, text="É, 2 and 12"), event("payment", 14, card="N", amount=600, shop="b")],
+]
+BATCHES_SINCE_0_6 = [
+    sorted(batch + added, key=lambda document: document.timestamp)
+    for batch, added in zip(BATCHES, _ADDITIONS, strict=True)
+]
+"""With notes that mention orders, and with payments that pass every form."""
+SCENARIOS_SINCE_0_6 = {
+    "forms, keyless totals and names": Scenario(
+        BrokerSettings(),
+        [*joins(SINCE_0_6), *BATCHES_SINCE_0_6[0], *BATCHES_SINCE_0_6[1], at(10.5), *BATCHES_SINCE_0_6[2]],
+        [at(12.5), *BATCHES_SINCE_0_6[3]],
+    ),
+}
+ALL_SCENARIOS = SCENARIOS | SCENARIOS_SINCE_0_4 | SCENARIOS_SINCE_0_6
+
+
 def rows_of(report: PublishReport) -> list[list[Any]]:
     """Notifications and dead letters as JSON values."""
     return [
@@ -212,7 +265,7 @@ def play(broker: Broker, steps: list[Step]) -> list[list[Any]]:
 def main(target: Path) -> None:
     expected = {}
     with tempfile.TemporaryDirectory() as folder:
-        for name, (settings, before, after) in (SCENARIOS | SCENARIOS_SINCE_0_4).items():
+        for name, (settings, before, after) in ALL_SCENARIOS.items():
             broker = Broker(settings)
             play(broker, before)
             broker.save(Path(folder, f"{name}.sdx"))

@@ -4,6 +4,9 @@ In the repository's root, with the Python of the release: `python -m tests.relea
 
 Release 0.5.0 has several ways to share such joins, and each leaves its traces in the state. For each of the `FAMILIES`,
 the archive has a broker's index, state and answers. Those `IN_BUCKETS` also have the state of Spark's executors.
+
+Release 0.6.0 shares them as variants of one pattern, and adds the `FAMILIES_SINCE_0_6`. Where 0.5.0 has a state for a
+family, the archive also has `upgraded.state`, which 0.6.0 has saved after continuing that state for a few documents.
 """
 
 import io
@@ -16,9 +19,9 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscription
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscription, __version__
 from sardonyx.model import to_microseconds
-from tests.releases.archives import pack, write_lists
+from tests.releases.archives import extract, pack, write_lists
 from tests.releases.writers.deadlines import at, event, play
 
 
@@ -26,7 +29,8 @@ class Family(NamedTuple):
     """A query with constants that depend on the subscriber, and the means by which release 0.5.0 shares it."""
 
     template: str
-    sharing: set[str]
+    sharing: set[str] | None = None
+    """None for a family that was added after that release."""
 
 
 _ORDER, _SHIP = "/order#[id->a][total->p]", "/ship#[id->b][total->q]"
@@ -39,7 +43,7 @@ def _joining(left: str, operator: str, right: str = "") -> str:
     return f"{_ORDER.replace('#', left)} {operator} {_SHIP.replace('#', right)}"
 
 
-FAMILIES = {
+FAMILIES_OF_0_5 = {
     "pairs with negations": Family(_joining("[cat != $cat][cat != $other]", "FOLLOWED BY{a = b, 9 h}"), {"table"}),
     "pairs with lists": Family(_joining("[cat = ($cat, $other)]", "FOLLOWED BY{a = b, $hours h}"), {"table"}),
     # Each constant after `=` has a pattern of its own.
@@ -83,11 +87,68 @@ FAMILIES = {
         "/*[id->a][total->p] GROUP{a, 5 h} HAVING sum(p) > 1$low QUIET{a, $hours h}", {"series", "quiet"}
     ),
 }
+FORMS = {
+    "$short_form": ["[cat = ($cat, $other)]", "[total > $low]", "[not(weight = ($digit, 1))]"],
+    "$long_form": [
+        "[tag = ($tag, 't4')]",
+        "[total <= $high]",
+        "[cat != $cat]",
+        "[weight >= $digit]",
+        "[not(sx:contains-words(note, $tag))]",
+    ],
+}
+"""The optional conditions of two forms. Several subscribers choose the same fields of the short one."""
+_MENTIONS = "sx:mentions(t, r)"
+FAMILIES_SINCE_0_6 = {
+    "pairs from a form": Family(_joining("$short_form", "FOLLOWED BY{a = b, $hours h}")),
+    "pairs from two forms": Family(_joining("$long_form", "JOIN{a = b WHERE q > $low, 9 h}", "$short_form")),
+    "next from a form": Family(_joining("", "NEXT{a = b, $hours h}", "$short_form")),
+    "absences of requests from a form": Family(_joining("$long_form", "NOT FOLLOWED BY{a = b, 7 h}", "[total > 70]")),
+    "absences of replies from a form": Family(_joining("", "NOT FOLLOWED BY{a = b, $hours h}", "$short_form")),
+    "chains from a form": Family(
+        _joining("$short_form", "FOLLOWED BY{a = b, $hours h}") + " NOT FOLLOWED BY{b = c, 12 h} /bill$long_form[id->c]"
+    ),
+    "quiet blocks from a form": Family("/order$short_form[id->a] QUIET{a, 1$digit h}"),
+    "totals from a form": Family("/*$short_form[id->a][total->p] GROUP{a, 12 h} HAVING sum(p) > $high"),
+    "keyless totals": Family("/*[total > $low][total->p] GROUP{$hours h} HAVING sum(p) > 4$high"),
+    "keyless totals with lists": Family(
+        "SELECT <r>{$total}</r> FROM /*[cat = ($cat, $other)] GROUP{$hours h} HAVING count() >= 3"
+    ),
+    "keyless totals with lists of tags": Family(
+        "SELECT <r>{$total}</r> FROM /*[tag = ($tag, 't4')][total->p] GROUP{$hours h} HAVING sum(p) > 2$high"
+    ),
+    "keyless averages with lists": Family(
+        "SELECT <r>{$avg}</r> FROM /*[cat = ($cat, $other)][total->p] GROUP{$hours h} "
+        "HAVING avg(p) > $low and count() > 2"
+    ),
+    "keyless totals of all time": Family(
+        "SELECT <r>{$total}</r> FROM /*[cat = ($cat, $other)][total->p] GROUP{INF} HAVING sum(p) > 3$high"
+    ),
+    "keyless totals from a form": Family(
+        "SELECT <r>{$total}</r> FROM /*$long_form[total->p] GROUP{$hours h} HAVING sum(p) > 1$high QUIET{3 h}"
+    ),
+    "pairs with mentions": Family(
+        f"/order[total > $low][number->r] FOLLOWED BY{{{_MENTIONS}, $hours h}} /ship[cat != $cat][note->t]"
+    ),
+    "absences with mentions": Family(
+        f"/order$short_form[number->r] NOT FOLLOWED BY{{{_MENTIONS} WHERE q > $high, 7 h}} /ship[note->t][total->q]"
+    ),
+    "look-backs with mentions": Family(
+        f"/ship[note->t] NOT PRECEDED BY{{{_MENTIONS}, $hours h}} /order$short_form[number->r]"
+    ),
+}
+FAMILIES = FAMILIES_OF_0_5 | FAMILIES_SINCE_0_6
+FAMILIES_BY_VERSION = {"0.5.0": FAMILIES_OF_0_5, "0.6.0": FAMILIES}
 IN_BUCKETS = [
-    "pairs with lists", "absences with equalities", "chains with an absence", "rising totals", "averages",
-    *(name for name, family in FAMILIES.items() if "quiet" in family.sharing),
-]  # fmt: skip
-"""Spark has no pattern tables and step groups, so fewer families show its ways of sharing."""
+    "pairs with lists",
+    "absences with equalities",
+    "chains with an absence",
+    "rising totals",
+    "averages",
+    *(name for name, family in FAMILIES_OF_0_5.items() if "quiet" in family.sharing),
+    *FAMILIES_SINCE_0_6,
+]
+"""In release 0.5.0, Spark has no pattern tables and step groups, so fewer families show its ways of sharing."""
 SETTINGS = BrokerSettings(threads=1, joins=JoinSettings(lateness=timedelta(hours=2)))
 BUCKETS = 3
 
@@ -101,27 +162,48 @@ def subscription(name: str, number: int) -> Subscription:
         "$hours": 6 + number * 5 % 8,
         "$cat": f"'c{number % 6}'",
         "$other": f"'c{number // 6 + 2}'",
+        "$tag": f"'t{number // 2 % 4}'",
     }
     query = FAMILIES[name].template
+    for slot, conditions in FORMS.items():
+        filled_in = (condition for bit, condition in enumerate(conditions) if number * 11 >> bit & 1)
+        query = query.replace(slot, "".join(filled_in))
     for slot, value in constants.items():
         query = query.replace(slot, str(value))
     return Subscription(f"s{number}", query, "xscl")
 
 
-def _document(hour: int) -> Document:
+def _document(hour: int, is_detailed: bool) -> Document:
+    """A detailed document has up to two tags, a number, and a note with earlier numbers. It may lack its weight."""
     name = ("order", "ship", "order", "bill", "ship")[hour % 5]
     lines = [f"<sku>{(hour + line) % 4}</sku><price>{30 + (hour * 13 + line * 29) % 60}</price>" for line in range(2)]
     values = {"cat": f"c{hour * 5 % 7}", "total": 15 + hour * 37 % 83, "weight": hour * 4 % 11}
+    if is_detailed:
+        values["tag"] = [f"t{(hour + 2 * place) % 5}" for place in range((hour + 1) % 4)][:2]
+        values["number"] = f"R-{hour}"
+        values["note"] = f"For r-{hour - 4} and R-{hour - 9}, not R-{hour - 1}/2 (t{hour % 4})"
+        if hour % 7 == 3:
+            del values["weight"]
     return event(name, hour, id=hour % 3, **values, line=lines)
 
 
-DOCUMENTS = [_document(hour) for hour in range(30)]
+def documents(name: str, hours: range = range(30)) -> list[Document]:
+    """A family's documents, of which there is one in each hour."""
+    return [_document(hour, is_detailed=name in FAMILIES_SINCE_0_6) for hour in hours]
+
+
 EARLY, SAVED = 12, 18
 """So many documents are published before the subscriptions change, and before the state is saved."""
-AFTER = [DOCUMENTS[SAVED + 1], DOCUMENTS[SAVED], *DOCUMENTS[SAVED + 2 :], at(99)]
-"""The first two are out of order, but not late."""
+UPGRADED_STEPS = 3
+"""So many of the steps after the saved state precede `upgraded.state`."""
 FIRST, SINGLY, ADDED, REMOVED = range(24), range(4), range(24, 28), (2, 20)
 """The numbers of the subscribers. Some of the first are registered one by one, and so stay outside the tables."""
+
+
+def steps_after(name: str) -> list[Any]:
+    """What follows the saved state. The first two documents are out of order, but not late."""
+    first, second, *others = documents(name)[SAVED:]
+    return [second, first, *others, at(99)]
 
 
 def subscriptions(name: str) -> list[Subscription]:
@@ -134,9 +216,9 @@ def filled(name: str) -> Broker:
     broker = Broker(SETTINGS)
     play(broker, [subscription(name, number) for number in SINGLY])
     assert not broker.register_many(subscription(name, number) for number in FIRST[len(SINGLY) :]).refused
-    play(broker, DOCUMENTS[:EARLY])
+    play(broker, documents(name)[:EARLY])
     broker.unregister([f"s{number}" for number in REMOVED])
-    play(broker, [*(subscription(name, number) for number in ADDED), *DOCUMENTS[EARLY:SAVED]])
+    play(broker, [*(subscription(name, number) for number in ADDED), *documents(name)[EARLY:SAVED]])
     return broker
 
 
@@ -145,10 +227,13 @@ def _fill_buckets(name: str, folder: Path) -> None:
 
     cluster = Cluster(folder, SETTINGS.joins, BUCKETS)
     cluster.change([subscription(name, number) for number in FIRST])
-    cluster.publish(DOCUMENTS[:EARLY])
+    cluster.publish(documents(name)[:EARLY])
     cluster.change(subscriptions(name))
-    cluster.publish(DOCUMENTS[EARLY:SAVED])
-    assert cluster.saved.startswith(b"SDXPLAN3" if "quiet" in FAMILIES[name].sharing else b"SDXPLAN2")
+    cluster.publish(documents(name)[EARLY:SAVED])
+    if __version__ == "0.5.0":
+        assert cluster.saved.startswith(b"SDXPLAN3" if "quiet" in FAMILIES[name].sharing else b"SDXPLAN2")
+    else:
+        assert cluster.saved.startswith(b"SDXPLAN4")
     assert not cluster.due
     stores = {label: dict(store) for label, store in cluster.stores.items()}
     (folder / "stores.pickle").write_bytes(pickle.dumps((cluster.saved, stores)))
@@ -169,7 +254,8 @@ def resume_buckets(name: str, folder: Path, newcomers: Sequence[Any] = ()) -> li
     """What the executors' tasks report for two batches and a tick; each row begins with the number of its batch."""
     cluster = restored_buckets(folder)
     cluster.change([*subscriptions(name), *newcomers])
-    reports = [cluster.publish(AFTER[:6]), cluster.publish(AFTER[6:-1]), cluster.advance(to_microseconds(AFTER[-1]))]
+    *later, end = steps_after(name)
+    reports = [cluster.publish(later[:6]), cluster.publish(later[6:]), cluster.advance(to_microseconds(end))]
     return [[number, *row] for number, rows in enumerate(reports) for row in sorted(rows.elements(), key=str)]
 
 
@@ -204,15 +290,28 @@ def _sharing(broker: Broker, state: bytes) -> set[str]:
     return {name for name, is_shown in shown.items() if is_shown}
 
 
+def _upgrade(name: str, earlier: Path, state_file: Path) -> None:
+    """Continue the state in a folder of release 0.5.0, and save it again."""
+    broker = Broker.load(earlier / "index.sdx", SETTINGS)
+    broker.restore_state(earlier / "joins.state")
+    play(broker, steps_after(name)[:UPGRADED_STEPS])
+    broker.save_state(state_file)
+
+
 def main(target: Path) -> None:
-    with tempfile.TemporaryDirectory() as scratch:
-        for name, family in FAMILIES.items():
+    with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryDirectory() as earlier:
+        if __version__ != "0.5.0":
+            extract(Path(__file__).parents[1] / "fixtures/49b9b82/shared_joins/states.tar.xz", Path(earlier))
+        for name, family in FAMILIES_BY_VERSION[__version__].items():
             (folder := Path(scratch, name)).mkdir()
             broker = filled(name)
             broker.save(folder / "index.sdx")
             broker.save_state(folder / "joins.state")
-            assert _sharing(broker, (folder / "joins.state").read_bytes()) == family.sharing, name
-            answers = {"broker": play(broker, AFTER)}
+            if __version__ == "0.5.0":
+                assert _sharing(broker, (folder / "joins.state").read_bytes()) == family.sharing, name
+            elif name in FAMILIES_OF_0_5:
+                _upgrade(name, Path(earlier, name), folder / "upgraded.state")
+            answers = {"broker": play(broker, steps_after(name))}
             if name in IN_BUCKETS:
                 _fill_buckets(name, folder / "buckets")
                 with tempfile.TemporaryDirectory() as copy:  # going on changes the files of the buckets
