@@ -21,12 +21,12 @@ from unittest.mock import patch
 
 from pyspark.sql import SparkSession
 
-from sardonyx import Broker, __version__
+from sardonyx import Broker, Document, __version__
 from sardonyx.spark import BatchReport, PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.session import local_session
 from tests.releases.archives import pack, write_lists
-from tests.releases.writers.deadlines import BATCHES, QUERIES, SINCE_0_4, at, joins
+from tests.releases.writers.deadlines import BATCHES, BATCHES_SINCE_0_6, QUERIES, SINCE_0_4, SINCE_0_6, at, joins
 from tests.releases.writers.spark import ROOT, START_S, files_with_paths
 from tests.support.kafka_admin import until
 
@@ -39,10 +39,11 @@ NESTED_FIELDS = {
 
 
 class Scenario(NamedTuple):
-    """The joins and the typed fields of a stream."""
+    """The joins, the typed fields and the documents of a stream."""
 
     queries: dict[str, str]
     fields: dict[str, Any]
+    batches: list[list[Document]] = BATCHES
 
 
 QUIET_CLASS = {
@@ -53,6 +54,7 @@ SCENARIOS = {
     "0.3.0": Scenario(QUERIES, FIELDS),
     "0.4.0": Scenario(QUERIES | SINCE_0_4, FIELDS | NESTED_FIELDS),
     "0.5.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS, FIELDS | NESTED_FIELDS),
+    "0.6.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS | SINCE_0_6, FIELDS | NESTED_FIELDS, BATCHES_SINCE_0_6),
 }
 """By version."""
 
@@ -65,11 +67,11 @@ def settings_of(folder: Path, scenario: Scenario, **more: Any) -> PipelineSettin
     return PipelineSettings(source=source, fields=scenario.fields, **more)
 
 
-def put(folder: Path, number: int) -> None:
-    """Add the file with one of the `BATCHES`."""
+def put(folder: Path, scenario: Scenario, number: int) -> None:
+    """Add the file with one of the scenario's batches."""
     rows = (
         {"document_id": one.document_id, "payload": one.payload, "time": one.timestamp.isoformat()}
-        for one in BATCHES[number]
+        for one in scenario.batches[number]
     )
     (file := folder / "new").write_text("\n".join(map(json.dumps, rows)))
     os.utime(file, (START_S + number,) * 2)
@@ -80,10 +82,10 @@ def joined_by_step(scenario: Scenario) -> list[int]:
     """How many notifications joins give: for the first tick, the third batch, the second tick, and the last batch."""
     broker = Broker()
     broker.register_many(joins(scenario.queries))
-    broker.publish_many(BATCHES[0] + BATCHES[1])
+    broker.publish_many(scenario.batches[0] + scenario.batches[1])
     return [
         len(report)
-        for hours, batch in ((10.5, BATCHES[2]), (12.5, BATCHES[3]))
+        for hours, batch in ((10.5, scenario.batches[2]), (12.5, scenario.batches[3]))
         for report in (broker.advance(at(hours)), broker.publish_many(batch, together=True))
     ]
 
@@ -113,7 +115,7 @@ def fill(spark: SparkSession, folder: Path, scenario: Scenario, joins_on: str) -
     (folder / "subscriptions.json").write_text(json.dumps([*subscriptions, {"id": "goods", "query": "/*[n]"}]))
     (folder / "in").mkdir()
     for number in range(3):
-        put(folder, number)
+        put(folder, scenario, number)
         run_pipeline(settings_of(folder, scenario, joins_on=joins_on, joins={"grace": "1 h"}), spark=spark)
         if number == 1:
             with streaming(spark, folder, scenario) as wait_for:
@@ -128,7 +130,7 @@ def resume(spark: SparkSession, folder: Path, scenario: Scenario) -> list[list[A
     _, replayed, ticked, last = joined_by_step(scenario)
     with streaming(spark, folder, scenario) as wait_for:
         wait_for(replayed + ticked)
-        put(folder, 3)
+        put(folder, scenario, 3)
         wait_for(replayed + ticked + last)
     rows = read_results(spark, folder / "out").selectExpr(*COLUMNS, *scenario.fields).collect()
     values = [list(row.asDict(recursive=True).values()) for row in rows]

@@ -104,12 +104,14 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
         pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak),
         ("be2618e", "0.4.0"),
         pytest.param("49b9b82", "0.5.0", marks=pytest.mark.soak),  # test_shared_joins.py has its formats without Spark
+        ("cc5db0b", "0.6.0"),
     ],
 )
 def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, release, version, joins_on):
     """First by a tick, then by documents. The results have typed fields.
 
     Release be2618e also has nested fields, averages and quiet periods. In 49b9b82, several joins share such periods.
+    Release cc5db0b adds joins with optional conditions, totals with lists but no key, and `sx:mentions`.
     """
     fixture = FIXTURES / release / "spark"
     extract(fixture / f"{joins_on}.tar.xz", tmp_path)
@@ -119,8 +121,9 @@ def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_
 
 
 @pytest.mark.parametrize("name", ["read", "linked", pytest.param("once", marks=pytest.mark.soak)])
-def test_read_and_linked_tables_continue_with_the_ids_of_the_release(spark, tmp_path, name):
+@pytest.mark.parametrize("release", ["49b9b82", "cc5db0b"])
+def test_read_and_linked_tables_continue_with_the_ids_of_the_release(spark, tmp_path, release, name):
     """The streams repeat only their uncommitted batch, and the batch job replaces the files of the release."""
-    fixture = FIXTURES / "49b9b82" / "files"
+    fixture = FIXTURES / release / "files"
     extract(fixture / f"{name}.tar.xz", tmp_path)
     assert spark_files.resume(spark, tmp_path, name) == json.loads((fixture / f"{name}.json").read_text())
