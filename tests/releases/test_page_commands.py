@@ -29,6 +29,8 @@ NEEDS_SERVER = re.compile(r"postgresql://|--service |^sardonyx (route (?!demo)|s
 """These name the reader's servers or wheels: they are parsed here, and other tests run commands of their kind."""
 NEEDS_SPARK = re.compile(r"^sardonyx (run|demo)")
 LARGE = re.compile(r"workloads? make")
+BEFORE_REDIRECTION = re.compile(r"(?:'[^']*'|(?! [|<>] ).)*")
+"""A command without its pipe or redirection. A quoted query may contain the same characters."""
 
 
 @pytest.fixture(autouse=True)
@@ -39,7 +41,7 @@ def inputs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def split(line: str) -> tuple[click.Command, list[str]]:
-    words = shlex.split(re.split(r" [|<>] ", line)[0])
+    words = shlex.split(BEFORE_REDIRECTION.match(line)[0])
     words = [each for word in words for each in (glob.glob(word) if re.match(r"\w+/.*\*", word) else ()) or [word]]
     return (benchmark_workloads, words[3:]) if words[0] == "python" else (main, words[1:])
 

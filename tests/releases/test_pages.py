@@ -80,7 +80,7 @@ def check_examples(page: Path, text: str) -> None:
     # Docstrings count on the names of their module.
     names = {**PACKAGE, "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
     names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError, "pa": pa} if names else {}
-    if page in (frozen("be2618e", "api.md"), frozen("49b9b82", "api.md")):  # these pages have the packages too
+    if page in [frozen(release, "api.md") for release in ("be2618e", "49b9b82", "cc5db0b")]:  # with the packages too
         for package in ("spark", "routing", "store", "relational"):
             module = pytest.importorskip(f"sardonyx.{package}")
             names |= {name: getattr(module, name) for name in module.__all__}
@@ -131,7 +131,7 @@ def test_changes_silence_and_totals(name: str, examples: int) -> None:
 
 SETTINGS = {
     text: f"{release}/{page.stem}-{number}"
-    for release in ("65502f1", "be2618e", "49b9b82")
+    for release in ("65502f1", "be2618e", "49b9b82", "cc5db0b")
     for page in sorted(FIXTURES.glob(f"{release}/pages/*.md"))
     for number, text in enumerate(blocks(page, "yaml"))
     if re.search(r"^(streams|channels|kafka|broker|store|links|sink):", text, re.MULTILINE)

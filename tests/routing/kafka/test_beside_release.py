@@ -31,6 +31,7 @@ def reported(worker):
         ("65502f1", True, True, False),
         ("be2618e", True, True, True),
         ("49b9b82", True, True, True),
+        ("cc5db0b", True, True, True),
     ],
 )
 def test_a_site_of_the_release_routes_between_new_ones(
