@@ -1,4 +1,4 @@
-"""The drafts of release 49b9b82 keep their tables, and new drafts keep the names of its columns."""
+"""The drafts of releases keep their tables, and new drafts keep the names of their columns."""
 
 import json
 import re
@@ -7,22 +7,36 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from sardonyx import read_tables
 from tests.releases.archives import extract
 from tests.releases.writers import drafts
-from tests.releases.writers.drafts import INPUTS, LAYOUTS
+from tests.releases.writers.drafts import INPUTS_BY_VERSION, LAYOUTS
 
-FIXTURE = Path(__file__).with_name("fixtures") / "49b9b82" / "drafts" / "drafts.tar.xz"
-CASES = [(name, layout) for name in INPUTS for layout in LAYOUTS]
-SHARED_TABLE = ("catalog", "linked")
-"""The release put the header and the books into one table, which a new draft need not do."""
+FIXTURES = Path(__file__).with_name("fixtures")
+VERSIONS = {"49b9b82": "0.5.0", "cc5db0b": "0.6.0"}
+CASES = [
+    (release, name, layout)
+    for release, version in VERSIONS.items()
+    for name in INPUTS_BY_VERSION[version]
+    for layout in LAYOUTS
+]
+SHARED_TABLE = ("49b9b82", "catalog", "linked")
+"""That release put the header and the books into one table, which a new draft need not do."""
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    extract(FIXTURE, folder := tmp_path_factory.mktemp("drafts"))
+def releases(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("drafts")
+    for release in VERSIONS:
+        extract(FIXTURES / release / "drafts" / "drafts.tar.xz", folder / release)
     return folder
+
+
+@pytest.fixture
+def folder(releases: Path, release: str) -> Path:
+    return releases / release
 
 
 def released(folder: Path, name: str, layout: str) -> dict[str, Any]:
@@ -50,17 +64,26 @@ def rows_of(tables: dict[str, Any]) -> dict[str, Any]:
     return {name: table["rows"] for name, table in tables.items() if table["rows"]}
 
 
-@pytest.mark.parametrize(("name", "layout"), CASES)
-def test_a_saved_draft_gives_the_tables_of_the_release(folder: Path, name: str, layout: str) -> None:
+@pytest.mark.parametrize(("release", "name", "layout"), CASES)
+def test_a_saved_draft_gives_the_tables_of_the_release(folder: Path, release: str, name: str, layout: str) -> None:
     """With their types, rescued values and dead letters, also for documents that the draft has not seen."""
-    assert drafts.with_draft(name, layout, folder / f"{name}.yaml") == released(folder, name, layout)["with the draft"]
+    draft = folder / drafts.draft_name(VERSIONS[release], name, layout)
+    assert drafts.with_draft(name, layout, draft) == released(folder, name, layout)["with the draft"]
 
 
-@pytest.mark.parametrize(("name", "layout"), [case for case in CASES if case != SHARED_TABLE])
+@pytest.mark.parametrize("release", ["cc5db0b"])
+def test_the_saved_drafts_have_kinds_of_records(folder: Path) -> None:
+    options = yaml.safe_load((folder / "mixed, linked.yaml").read_text())["field_options"]
+    assert options == {"record_kinds": True, "whole_files": True}
+    assert released(folder, "mixed", "linked")["with the draft"].keys() >= {"sale", "refund", "book"}
+
+
+@pytest.mark.parametrize(("release", "name", "layout"), [case for case in CASES if case != SHARED_TABLE])
 def test_a_path_that_had_a_column_keeps_its_name_in_a_new_draft(folder: Path, name: str, layout: str) -> None:
     assert differences(rows_of(released(folder, name, layout)["drafted"]), rows_of(drafts.drafted(name, layout))) == []
 
 
+@pytest.mark.parametrize("release", VERSIONS)
 @pytest.mark.filterwarnings("ignore::UserWarning")  # of what a draft leaves out or rescues
 def test_python_drafts_the_same_names(folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)

@@ -15,6 +15,7 @@ from typing import Any
 import pyarrow.parquet as pq
 from click.testing import CliRunner
 
+from sardonyx import __version__
 from sardonyx.cli import main as command_line
 from tests.releases.archives import pack
 
@@ -46,6 +47,20 @@ def dump(first: int, header: str = "", more: str = "") -> str:
         for number in range(first, first + 3)
     )
     return f"<books>{header}{books}</books>"
+
+
+def export(day: int, more: str = "") -> str:
+    """Several kinds of records, two of which have an amount: a header, sales, refunds and a trailer."""
+    sales = "".join(
+        f"<sale id='S-{day}-{number}'><amount>{day}{number}.50</amount>"
+        f"<item><sku>K-{day}-{number}</sku></item><item><sku>L-{day}-{number}</sku></item>{more}</sale>"
+        for number in range(1, 4)
+    )
+    refunds = "".join(f"<refund><reason>Broken {day}.{number}</reason></refund>" for number in (1, 2))
+    return (
+        f"<sales shop='Bern {day}'><header><made>2026-05-0{day}</made></header>{sales}{refunds}"
+        f"<trailer><amount>{day}00.75</amount></trailer></sales>"
+    )
 
 
 def order(number: int, more: str = "") -> str:
@@ -106,14 +121,22 @@ FILES = {
     "orders/1.xml": order(1),
     "orders/2.xml": order(2),
     "order.xsd": XSD,
+    "exports/1.xml": export(1),
+    "exports/2.xml": export(2),
+    "mixed/1.xml": export(1),
+    "mixed/2.xml": dump(0),
+    "mixed/3.xml": "<note><to>Ana</to><text>Call back</text></note>",
     "later/invoices/4.xml": invoice(4, _BANK.format(4)).replace("2026-05-04", "soon"),
     "later/invoices/5.xml": "<invoice",
     "later/books/2.xml": dump(3, more="<isbn>none</isbn>"),
     "later/catalog/2.xml": dump(3, _HEADER, "<isbn>none</isbn>"),
     "later/orders/3.xml": order(3, "<gift>yes</gift>"),
+    "later/exports/3.xml": export(3, "<coupon>May</coupon>").replace("<trailer>", "<void>V-1</void><trailer>"),
+    "later/mixed/4.xml": export(4).replace("400.75", "unknown"),
+    "later/mixed/5.xml": "<note><to>Bo</to><urgent>yes</urgent></note>",
 }
 """The folder `later` has new paths, a value that its type refuses, and a malformed file."""
-INPUTS = {
+INPUTS_OF_0_5 = {
     "invoices": ("invoices", "line"),
     # The sample lacks the buyer's account, so `iban` is the seller's.
     "sampled invoices": ("invoices --samples 2", "line"),
@@ -122,6 +145,13 @@ INPUTS = {
     "orders": ("orders order.xsd", "line"),
 }
 """The arguments from which a draft is made, and an array of that draft."""
+INPUTS = INPUTS_OF_0_5 | {
+    "exports": ("exports", "item"),
+    "exports by path": ("exports --names path", "sale"),
+    "mixed": ("mixed", "item"),
+}
+"""Release 0.6.0 adds several kinds of records, in one dump and under different roots, and names by path."""
+INPUTS_BY_VERSION = {"0.5.0": INPUTS_OF_0_5, "0.6.0": INPUTS}
 LAYOUTS = {"plain": "", "exploded": "--explode {}", "linked": "--linked"}
 
 
@@ -163,11 +193,18 @@ def with_draft(name: str, layout: str, draft: Path) -> dict[str, dict[str, list[
     return convert(folder, f"later/{folder}", "--fields", str(draft), *LAYOUTS[layout].format(array).split())
 
 
+def draft_name(version: str, name: str, layout: str) -> str:
+    """The file of a saved draft. Since release 0.6.0, its records and options can depend on the layout."""
+    return f"{name}.yaml" if version == "0.5.0" else f"{name}, {layout}.yaml"
+
+
 def main(target: Path) -> None:
     with tempfile.TemporaryDirectory() as scratch:
-        for name in INPUTS:
-            drafted(name, "plain", "--save-fields", str(draft := Path(scratch, f"{name}.yaml")))
+        for name in INPUTS_BY_VERSION[__version__]:
             for layout in LAYOUTS:
+                draft = Path(scratch, draft_name(__version__, name, layout))
+                if not draft.exists():
+                    drafted(name, layout, "--save-fields", str(draft))
                 tables = {"drafted": drafted(name, layout), "with the draft": with_draft(name, layout, draft)}
                 Path(scratch, f"{name}, {layout}.json").write_text(json.dumps(tables, indent=1))
         pack(Path(scratch), target / "drafts.tar.xz")
