@@ -4,7 +4,6 @@ import asyncio
 import json
 import sqlite3
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,6 +11,7 @@ import pytest
 from sardonyx.service import Service
 from sardonyx.service.notices.remedies import SUSPENSION_REMEDY
 from sardonyx.service.operations.backup import restore
+from tests.console import ledger
 from tests.console.forms import Form
 from tests.releases.archives import extract
 from tests.releases.writers import invoices, outages, service, tenants
@@ -22,6 +22,7 @@ from tests.support.databases import sql
 FIXTURES = Path(__file__).with_name("fixtures")
 FIXTURE = FIXTURES / "f61aa92" / "service"
 INVOICES = FIXTURES / "49b9b82" / "invoices"
+PAYMENTS = FIXTURES / "cc5db0b" / "invoices"
 FORMER_REMEDY = "Once the cause is gone, register it again."
 REWORDED = {
     "The service was down ": "The service was stopped, too busy or unable to write ",
@@ -94,7 +95,7 @@ def test_the_service_continues(data, tmp_path, request):
     ("release", "data"),
     [
         pytest.param(release, data, marks=[] if release == "be2618e" or data == "data" else [pytest.mark.soak])
-        for release in ("9a070ee", "65502f1", "be2618e", "49b9b82")
+        for release in ("9a070ee", "65502f1", "be2618e", "49b9b82", "cc5db0b")
         for data in ("data", "restored", "moved")
     ],
 )
@@ -121,17 +122,17 @@ def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeyp
 
 
 @pytest.mark.parametrize("copy", outages.COPIES)
-@pytest.mark.parametrize("release", ["65502f1", "be2618e", "49b9b82"])
+@pytest.mark.parametrize("release", ["65502f1", "be2618e", "49b9b82", "cc5db0b"])
 def test_deadlines_that_wait_for_sources_fire_as_in_the_release(release, copy, tmp_path, caplog, monkeypatch):
     """The operator's and a tenant's, with their ids, postponed times and outages; also totals and a held digest."""
     stop_jobs(monkeypatch, "firing deadlines", "reporting conditions")
-    monkeypatch.setattr(outages, "ServiceSettings", partial(outages.ServiceSettings, publisher_retry_seconds=45))
     extract(FIXTURES / release / "outages" / "service.tar.xz", tmp_path)
     found = asyncio.run(outages.resume(tmp_path, copy))
     expected = json.loads((FIXTURES / release / "outages" / "expected.json").read_text())
     # The stored pause of the failing source ends with the first step, and no later outage is added to it.
     due = {"order 1": "01:00:51", "order 2": "01:01:00", "order 3": "01:01:00.000001"}
-    for row in (row for rows in expected.values() for row in rows if "unshipped" in row.get("subscription_id", "")):
+    unshipped = [row for rows in expected.values() for row in rows if "unshipped" in row.get("subscription_id", "")]
+    for row in unshipped if release in ("65502f1", "be2618e", "49b9b82") else ():  # later ones store no such pause
         row["due"] = f"2025-05-01T{due[row.get('document_id') or row['documents'][0]]}Z"
     if release == "65502f1":
         # A document of another stream no longer fires this total, which waits for the grace instead.
@@ -200,8 +201,50 @@ def test_the_links_of_a_readers_mail_work(tmp_path):
     assert ("large" in mailed, "from the mill" in mailed) == (True, False)
 
 
+@pytest.mark.parametrize("data", ["data", pytest.param("restored", marks=pytest.mark.soak), "moved"])
+def test_both_payment_rules_continue(data, tmp_path, request, caplog):
+    """They keep their queries and open invoices, as does an edited rule. Samples and a paused rule stay as they are."""
+    extract(PAYMENTS / "service.tar.xz", tmp_path)
+    if data == "restored":
+        restore(invoices.settings_of(tmp_path / data), tmp_path / "backup.db")
+    if data == "moved":
+        move(invoices, tmp_path / (data := "data"), request)
+    found = invoices.resume_payments(tmp_path / data, tmp_path / "keys.json")
+    assert found == json.loads((PAYMENTS / "expected.json").read_text())
+    assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
+
+
+def test_the_form_opens_the_payment_rules_and_keeps_their_queries(tmp_path):
+    extract(PAYMENTS / "service.tar.xz", tmp_path)
+    keys = json.loads((tmp_path / "keys.json").read_text())
+    with invoices.serving(tmp_path / "data", keys, invoices.PAYMENTS_RESUMED_S) as session:
+        for name, direction in {"unpaid": "outgoing", "not paid to us": "incoming"}.items():
+            waiting = session.pending(name)
+            form = Form(session.operator, f"/alerts/new?alert={name}")
+            assert form.values["direction"] == [direction]
+            form.save()
+            assert session.pending(name) == waiting != []
+        assert session.rules() == json.loads((PAYMENTS / "expected.json").read_text())["rules"]
+
+
+def test_a_rule_that_the_release_paused_can_be_resumed(tmp_path):
+    extract(PAYMENTS / "service.tar.xz", tmp_path)
+    keys = json.loads((tmp_path / "keys.json").read_text())
+    with invoices.serving(tmp_path / "data", keys, invoices.PAYMENTS_RESUMED_S) as session:
+        session.operator.ok("POST", "/v1/subscriptions/paused/resume")
+        for number in ("R-8", "R-9"):
+            session.publish("ubl", number, ledger.invoice(number))
+        session.publish("camt", "second", ledger.statement("second", ledger.entry(ledger.transaction("R-9"))))
+        for _ in range(60):
+            session.step()
+        reported = [each["document_id"] for each in session.operator.get("/v1/notifications?subscription_id=paused")]
+    # R-3 was paid before the pause. The release has dropped the deadlines that were open then.
+    assert [number for number in reported if number in ("R-3", "R-8", "R-9")] == ["R-8"]
+
+
 @pytest.mark.parametrize(
-    ("release", "version"), [("9a070ee", "0008"), ("65502f1", "0015"), ("be2618e", "0023"), ("49b9b82", "0028")]
+    ("release", "version"),
+    [("9a070ee", "0008"), ("65502f1", "0015"), ("be2618e", "0023"), ("49b9b82", "0028"), ("cc5db0b", "0029")],
 )
 def test_the_migration_keeps_every_row(release, version, tmp_path):
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)

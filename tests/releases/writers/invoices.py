@@ -2,8 +2,12 @@
 
 In the repository's root, with the Python of the release: `python -m tests.releases.writers.invoices FOLDER`.
 
-The rules are saved by the console's form, after an upload of samples. Their open deadlines have been postponed by ten
-minutes of downtime. The source of shipments is unread, so most orders wait in the store for a tenant's joins.
+In release 0.5.0, the rules are saved by the console's form, after an upload of samples. Their open deadlines have been
+postponed by ten minutes of downtime. The source of shipments is unread, so most orders wait in the store for a tenant's
+joins.
+
+In release 0.6.0, one stream has both ready-made payment rules with their second alerts, and samples. One further rule
+is paused, and another has been edited, so that its state was rebuilt from the stored documents.
 """
 
 import json
@@ -22,9 +26,10 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 from fastapi.testclient import TestClient
 
-from sardonyx import Document
+from sardonyx import Document, __version__
 from sardonyx.service import Service, ServiceSettings, create_app
 from sardonyx.service.operations.backup import backup
+from tests.console import ledger
 from tests.console.forms import Form
 from tests.console.week import _as_the_only_time
 from tests.releases.archives import pack, write_lists
@@ -245,11 +250,102 @@ def resume(data: Path, keys_file: Path) -> dict[str, list[Any]]:
         }
 
 
+PAYMENT_RULES = {
+    "unpaid": ("Unpaid after 30 days", {"address": "ana@example.org", "discount": "2"}),
+    "not paid to us": ("Not paid by the customer after 30 days", {}),
+    "edited": ("Unpaid after 30 days", {"window": "10", "unit": "min", "safeguard": ""}),
+    "paused": ("Unpaid after 30 days", {"window": "3", "unit": "min", "safeguard": ""}),
+}
+"""By name, the title of a ready-made rule, and what is changed in its form."""
+PAYMENTS_RESUMED_S = 150
+"""So many seconds after `START`, and soon after its stop, the service with these rules continues."""
+
+
+def _payment(text: str, **entry: str) -> str:
+    return ledger.entry(ledger.transaction(text), **entry)
+
+
+def _wait_for_replay(session: Session, name: str) -> None:
+    wait_until(lambda: not session.operator.get(f"/v1/subscriptions/{name}")["deadlines"]["is_rebuilding"])
+
+
+def fill_payments(folder: Path) -> None:
+    """Invoice R-6 has been paid before it comes, and the sample of a statement names R-1 without settling it."""
+    data = folder / "data"
+    keys: dict[str, str] = {}
+    with serving(data, keys, 0) as session:
+        samples = {
+            "S-1.xml": ledger.invoice("S-1"),
+            "S-2.xml": ledger.invoice("S-2"),
+            "statement.xml": ledger.statement("sample", _payment("R-1")),
+        }
+        files = [("files", (name, text.encode())) for name, text in samples.items()]
+        session.operator.ok("POST", "/upload", files=files)
+        for name, (title, fields) in PAYMENT_RULES.items():
+            Form(session.operator, f"/alerts/new?stream=ubl&profile=ubl&finished={title}").save(**fields, name=name)
+        session.publish("ubl", "R-1", ledger.invoice("R-1"))
+        session.publish("ubl", "R-2", ledger.invoice("R-2", reference="RF471004", syntax="cii"))
+        for number in ("R-3", "R-4", "R-5"):
+            session.publish("ubl", number, ledger.invoice(number))
+        session.publish("camt", "first", ledger.statement("first", _payment("Invoices r-3 and R-6")))
+        session.operator.ok("POST", "/v1/subscriptions/paused/pause")
+        Form(session.operator, "/alerts/new?alert=edited").save(window="5")
+        _wait_for_replay(session, "edited")
+        session.publish("ubl", "R-7", ledger.invoice("R-7"))
+        session.wait_for_mail()
+    assert sql(data / "sardonyx.db", "SELECT * FROM sardonyx_version") == [("0029",)]
+    assert sql(data / "sardonyx.db", "SELECT count(*) FROM sardonyx_join_rebuild") == [(1,)]
+    backup(settings_of(data), folder / "backup.db")
+    (folder / "keys.json").write_text(json.dumps(keys))
+
+
+def _open_invoices(session: Session, moment: str) -> dict[str, list[Any]]:
+    return {
+        f"open for {name!r} {moment}": sorted([each["documents"], each["due"]] for each in session.pending(name))
+        for name in PAYMENT_RULES
+        if name != "paused"
+    }
+
+
+def resume_payments(data: Path, keys_file: Path) -> dict[str, list[Any]]:
+    """Publish more invoices and payments, and let the short deadlines pass. Returns the API's lists."""
+    with serving(data, json.loads(keys_file.read_text()), PAYMENTS_RESUMED_S) as session:
+        _wait_for_replay(session, "edited")
+        found = {"rules": session.rules(), **_open_invoices(session, "at the start")}
+        session.publish("ubl", "R-6", ledger.invoice("R-6"))
+        session.publish("ubl", "S-2", ledger.invoice("S-2"))
+        session.publish("ubl", "R-7 again", ledger.invoice("R-7", supplier="Crane"))
+        returned = ledger.transaction("R-3", more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>")
+        entries = [
+            ledger.entry(ledger.transaction(structured="RF47 1004")),
+            _payment("R-4", amount="98.00"),
+            _payment("R-5", direction="CRDT"),
+            ledger.entry(returned, direction="CRDT"),
+        ]
+        session.publish("camt", "second", ledger.statement("second", *entries))
+        for _ in range(60):
+            session.step()
+        session.wait_for_mail()
+        documents = session.operator.ok("POST", "/v1/backtest", {"draft": {"query": "/*"}})["documents"]
+        return found | {
+            **_open_invoices(session, "at the end"),
+            "notifications": _notifications(session.operator),
+            "documents": sorted([each["document_id"], each.get("is_sample", False)] for each in documents),
+            "dead letters": session.operator.get("/v1/dead-letters"),
+            "mailed": sorted({name for mail in session.mailbox.mails for name in re.findall(r"\b[RS]-\d", mail.text)}),
+        }
+
+
+SCENARIOS = {"0.5.0": (fill, resume), "0.6.0": (fill_payments, resume_payments)}
+"""By version."""
+
+
 def main(target: Path) -> None:
+    fill_folder, resume_folder = SCENARIOS[__version__]
     with tempfile.TemporaryDirectory() as name:
-        fill(folder := Path(name))
+        fill_folder(folder := Path(name))
         pack(folder, target / "service.tar.xz")
-        write_lists(resume(folder / "data", folder / "keys.json"), target / "expected.json")
+        write_lists(resume_folder(folder / "data", folder / "keys.json"), target / "expected.json")
 
 
 if __name__ == "__main__":

@@ -52,8 +52,11 @@ UNSIMULATED = {
     "0.3.0": ("store.subscriptions", "store.documents", "service.publishing.batch", "service.publishing.deadlines"),
     "0.4.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.publishing.deadlines"),
     "0.5.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.joins.engines.deadlines"),
+    "0.6.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.joins.engines.deadlines"),
 }
 """By version, the modules that store the machine's time, from which a later start would derive its downtime."""
+_SHORT_RETRIES = {"publisher_retry_seconds": 45} if "publisher_retry_seconds" in ServiceSettings.model_fields else {}
+"""Since release 0.6.0, absences wait after an outage for publishers to retry, by default for up to an hour."""
 
 
 class Polled(Source):
@@ -97,7 +100,9 @@ class Session:
         self.sources = {name: Polled() for name in ("shop", "depot", "office")}
         streams = {name: {"sources": [PolledSettings(given=source)]} for name, source in self.sources.items()}
         streams = {name: {**streams.get(name, {}), "keep_days": None} for name in STREAMS.values()}
-        settings = ServiceSettings(data=data, streams=streams, allowed_networks=["127.0.0.0/8"], time_zone="UTC")
+        settings = ServiceSettings(
+            data=data, streams=streams, allowed_networks=["127.0.0.0/8"], time_zone="UTC", **_SHORT_RETRIES
+        )
         self.service = Service(settings, self.clock)
         self.runners = {runner.stream: runner for runner in self.service.stages.supervisor.runners}
         transport = httpx2.ASGITransport(create_app(self.service))
