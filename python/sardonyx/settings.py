@@ -113,9 +113,9 @@ def _count(default: int | None, unit: str, doc: str, least: int = 1, most: int =
     return Field(default, description=doc, json_schema_extra={"unit": unit}, ge=least, le=most)
 
 
-def _first_line(schema: dict[str, Any]) -> None:
-    """Leave the examples of a class out of its JSON schema."""
-    schema["description"] = schema["description"].partition("\n")[0]
+def _first_line(schema: dict[str, Any], settings_class: type) -> None:
+    """Leave the examples of a class out of its JSON schema. Older versions of pydantic have no description here yet."""
+    schema["description"] = (settings_class.__doc__ or "").strip().partition("\n")[0]
 
 
 # Validators are built when the first settings are made: Spark's workers only unpickle them.

@@ -64,7 +64,11 @@ def opened(tmp_path: Path, store_file: Path) -> Open:
     @asynccontextmanager
     async def open_one(clock: SimulatedClock | None = None, **settings: Any) -> AsyncIterator[Service]:
         service = make(tmp_path, clock, **settings)
-        await service.start()
+        try:
+            await service.start()
+        except BaseException:
+            service.store.close()
+            raise
         try:
             yield service
         finally:

@@ -7,7 +7,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -254,7 +254,10 @@ def test_a_store_from_a_backup(tmp_path: Path) -> None:
     """Copies that were made after the backup are made anew."""
     with Store(tmp_path / "store.db") as store:
         store.register_many([("1", "/a")])
-        with sqlite3.connect(tmp_path / "store.db") as source, sqlite3.connect(tmp_path / "backup.db") as backup:
+        with (
+            closing(sqlite3.connect(tmp_path / "store.db")) as source,
+            closing(sqlite3.connect(tmp_path / "backup.db")) as backup,
+        ):
             source.backup(backup)
         store.register_many([("2", "/a")])
         store.unregister("1")

@@ -129,7 +129,13 @@ def _table_of(items: Sequence[Any], schema: pa.Schema) -> pa.Table:
     def storable(value: object) -> object:
         return value.encode(errors="backslashreplace").decode() if isinstance(value, str) else value
 
-    return pa.table({name: [storable(getattr(item, name)) for item in items] for name in schema.names}, schema=schema)
+    def column(field: pa.Field) -> pa.Array:
+        values = [storable(getattr(item, field.name)) for item in items]
+        if pa.types.is_dictionary(field.type):  # before version 25, PyArrow cannot build one of large strings directly
+            return pa.array(values, field.type.value_type).dictionary_encode().cast(field.type)
+        return pa.array(values, field.type)
+
+    return pa.Table.from_arrays([column(field) for field in schema], schema=schema)
 
 
 def _batch(schema: pa.Schema, **columns: pa.Array) -> pa.RecordBatch:

@@ -73,7 +73,10 @@ class Shredder:
             np.asarray(values.indices).astype(np.int64) * (len(self._tags) + 1) + tag[both], return_inverse=True
         )
         code, tag_path = np.divmod(different, len(self._tags) + 1)
-        put("found_value", _table(place=np.arange(len(code)), tag_path=tag_path, value=values.dictionary.take(code)))
+        put(
+            "found_value",
+            _table(place=np.arange(len(different)), tag_path=tag_path, value=values.dictionary.take(code)),
+        )
         put("document_value", _pairs("place", place, document[both]))
         put("document_number", _table(document=document[bounded], tag_path=tag[bounded], number=number[bounded]))
         there = self._asked[""][tag]

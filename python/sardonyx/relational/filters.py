@@ -267,7 +267,7 @@ def _distinct(*columns: Integers) -> tuple[Integers, Integers]:
     key = np.zeros(len(columns[0]), np.int64)
     for column in columns:
         _, codes = np.unique(column, return_inverse=True)
-        _, key = np.unique(key * (codes.max(initial=0) + 1) + codes, return_inverse=True)
+        _, key = np.unique(key * (np.max(codes, initial=0) + 1) + codes, return_inverse=True)
     _, first, inverse = np.unique(key, return_index=True, return_inverse=True)
     return first, inverse
 

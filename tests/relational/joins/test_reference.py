@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import sqlite3
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -342,3 +343,10 @@ def test_the_broker_finds_the_same(name: str, sharing: Sharing) -> None:
     found = JoinReference(described, sharing=sharing).publish(times, seen["bindings"], seen["values"])
     names = {each["query"]: int(*each["subscriptions"]) for each in described}
     assert sorted((names[match.query], *match[1:3]) for match in found) == ours
+
+
+def test_the_database_is_closed_with_its_owner() -> None:
+    """From version 3.13 on, Python warns of a connection that was left open."""
+    database = JoinReference([])._database
+    with pytest.raises(sqlite3.ProgrammingError, match="closed database"):
+        database.execute("SELECT 1")

@@ -95,7 +95,11 @@ def test_a_mail_is_accepted_although_the_server_hangs_up_afterwards(mailbox):
 
 @pytest.mark.parametrize(
     ("options", "reason"),
-    [("to=ana@example.org&pgp=sign", "pgpprv="), ("to=ana@example.org&pgp=encrypt", "pgppub="), ("to=x", "no valid")],
+    [
+        ("to=ana@example.org&pgp=sign", "pgpprv="),
+        ("to=ana@example.org&pgp=encrypt", "pgppub=" if sys.version_info < (3, 13) else "install PGPy"),
+        ("to=x", "no valid"),
+    ],
 )
 def test_nothing_is_sent_without_a_key_or_a_recipient(mailbox, options, reason):
     outcome = send(f"{mailbox.url()}&{options}")

@@ -11,6 +11,7 @@ It takes queries and witnesses as numbers and has no part in parsing, in late do
 from __future__ import annotations
 
 import sqlite3
+import weakref
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -105,7 +106,8 @@ class JoinReference:
     ) -> None:
         self._sharing: Sharing = sharing
         self._slices = Slices(view_bytes)
-        self._database = sqlite3.connect(":memory:", cached_statements=1024)
+        self._database = sqlite3.connect(":memory:", cached_statements=1024, check_same_thread=False)
+        weakref.finalize(self, self._database.close)  # any thread may collect this object
         self._identities: dict[Hashable, int] = {}
         self._span: tuple[int, int] | None = None
         self._templates: dict[JoinGraph, _Template] = {}

@@ -16,7 +16,7 @@ _NOTIFICATIONS = 50_000
 
 def warn_of_large_rows(starts: npt.NDArray[np.int64]) -> None:
     """Log, once in each process, if a document has very many notifications; `starts` are their offsets by document."""
-    if np.diff(starts).max(initial=0) >= _NOTIFICATIONS:
+    if np.any(np.diff(starts) >= _NOTIFICATIONS):
         _warn()
 
 

@@ -106,7 +106,7 @@ class LookupQuery:
         file = Path(str(self._engine.url.database)).absolute().as_uri()
         deadline = time.monotonic() + self._seconds
         # Not pooled, so that a file which was replaced counts at once.
-        with closing(sqlite3.connect(f"{file}?mode=ro", self._seconds, uri=True)) as connection:
+        with closing(sqlite3.connect(f"{file}?mode=ro", timeout=self._seconds, uri=True)) as connection:
             connection.set_progress_handler(lambda: time.monotonic() > deadline, 10_000)
             wanted = f"k IN (SELECT value FROM json_each(?)) AND {_WITH_VALUE}"
             statement = f"{self._rows} SELECT k, v FROM sardonyx_lookup WHERE {wanted}"
