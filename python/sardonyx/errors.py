@@ -376,7 +376,7 @@ class SettingsError(SardonyxError):
 
 
 class MissingExtraError(SardonyxError):
-    """An optional dependency is not installed, or Java is not, which Spark needs; the message says how to get it."""
+    """An optional dependency, a Java for Spark or a suitable system is missing; the message says how to get it."""
 
     kinds = ("missing_extra",)
 

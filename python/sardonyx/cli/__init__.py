@@ -28,8 +28,11 @@ class Commands(SectionedGroup):
     def main(self, *args: Any, standalone_mode: bool = True, **extra: Any) -> Any:
         """Run a command line; in standalone mode leave the process with one of the codes."""
         call: Any = super().main  # its overloads do not see what is passed on
+        # On Windows, click would expand `*` and `$name` in queries too. The commands expand patterns of files.
+        extra.setdefault("windows_expand_args", False)
         if not standalone_mode:
             return call(*args, standalone_mode=False, **extra)
+        startup.write_utf8_on_windows()
         try:
             if not args and "args" not in extra and startup.is_whole_process():
                 self._preload(sys.argv[1])

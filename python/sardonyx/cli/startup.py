@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import io
 import os
 import sys
 from collections.abc import Iterator
@@ -14,6 +15,14 @@ def is_whole_process() -> bool:
     program, *arguments = sys.argv
     is_command = os.path.basename(program.removesuffix(f"{os.sep}__main__.py")) == "sardonyx"
     return is_command and sys.orig_argv[-len(arguments) :] == arguments and "pyarrow" not in sys.modules
+
+
+def write_utf8_on_windows() -> None:
+    """Windows gives redirected output a legacy code page, which lacks most characters, and JSON must be UTF-8."""
+    if sys.platform == "win32" and "PYTHONIOENCODING" not in os.environ:
+        for stream in (sys.stdout, sys.stderr):
+            if isinstance(stream, io.TextIOWrapper):
+                stream.reconfigure(encoding="utf-8", errors=stream.errors)
 
 
 class _WithoutArrayLibraries:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from itertools import chain, pairwise
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -15,6 +15,7 @@ __all__ = ["transitions"]
 
 _OFFSET = re.compile(r"([+-])([01][0-9]|2[0-3]):([0-5][0-9])")
 _DAY = 86_400
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _FIRST, _REGULAR, _LAST = (int(datetime(year, 1, 1, tzinfo=UTC).timestamp()) for year in (1840, 2101, 2502))
 """No zone changes before the first. From the second, all follow yearly rules, which repeat after 400 years."""
 
@@ -32,12 +33,14 @@ def transitions(name: str) -> list[tuple[int, int]]:
         zone = ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):
         raise SettingsError(
-            f"time_zone is {name!r}; it must be an offset such as +02:00, or a name such as Europe/Berlin. If the "
-            "system has no time zone database, install the package tzdata"
+            f"time_zone is {name!r}; it must be an offset such as +02:00, or a name such as Europe/Berlin"
         ) from None
 
+    def local_time(instant: int) -> datetime:
+        return (_EPOCH + timedelta(0, instant)).astimezone(zone)  # on Windows, `fromtimestamp` fails before 1970
+
     def offset(instant: int) -> int:
-        return int((datetime.fromtimestamp(instant, zone).replace(tzinfo=UTC)).timestamp()) - instant
+        return int(local_time(instant).replace(tzinfo=UTC).timestamp()) - instant
 
     def change(start: int, end: int) -> int:
         before = offset(start)
@@ -45,6 +48,6 @@ def transitions(name: str) -> list[tuple[int, int]]:
 
     # No offset has held for less than three days, and no yearly one holds for less than two months.
     instants = chain(range(_FIRST, _REGULAR, 3 * _DAY), range(_REGULAR, _LAST, 60 * _DAY))
-    probes = ((instant, datetime.fromtimestamp(instant, zone).utcoffset()) for instant in instants)
+    probes = ((instant, local_time(instant).utcoffset()) for instant in instants)
     changes = [change(start, end) for (start, before), (end, after) in pairwise(probes) if before != after]
     return [(instant, offset(instant)) for instant in (_FIRST, *changes)]

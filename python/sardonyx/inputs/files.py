@@ -101,7 +101,8 @@ def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:
         else:
             is_folder = os.path.isdir(name)
             inside = reported(name, folders.below(name), warn) if is_folder else _matching(name, warn)
-            root = name if is_folder else "/".join(takewhile(lambda step: not glob.has_magic(step), name.split("/")))
+            steps = folders.with_slashes(name).split("/")
+            root = name if is_folder else "/".join(takewhile(lambda step: not glob.has_magic(step), steps))
             found += map(_RegularFile, finished(root, inside.files, warn))
             found += [_unreadable(fault.filename, fault) for fault in inside.faults]
     return found
@@ -122,7 +123,8 @@ def reported(folder: str, inside: folders.Found, warn: Warn) -> folders.Found:
 
 def finished(root: str, paths: Sequence[str], warn: Warn) -> list[str]:
     """The paths below `root` that are neither `MARKERS` nor unfinished files of a writer, which get a warning."""
-    omitted = {path: found for path in paths if (found := _WRITER_FILE.search(f"/{path[len(root) :]}"))}
+    searched = ((path, _WRITER_FILE.search(f"/{folders.with_slashes(path[len(root) :])}")) for path in paths)
+    omitted = {path: found for path, found in searched if found}
     if unfinished := [path for path, found in omitted.items() if found["unfinished"]]:
         warn(f"the unfinished files of writers are left out: {len(unfinished):,}, such as {unfinished[0]}")
     return [path for path in paths if path not in omitted]

@@ -474,7 +474,10 @@ def _no_results(count: int, dictionary_type: pa.DictionaryType) -> pa.Dictionary
     global _zeros
     zeros = _zeros
     if zeros.size < 4 * count:
-        private = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS
-        _zeros = zeros = pa.py_buffer(mmap.mmap(-1, 4 * count, flags=private, prot=mmap.PROT_READ))
+        if hasattr(mmap, "MAP_PRIVATE"):
+            memory = mmap.mmap(-1, 4 * count, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS, prot=mmap.PROT_READ)
+        else:  # Windows
+            memory = mmap.mmap(-1, 4 * count)
+        _zeros = zeros = pa.py_buffer(memory)
     nothing = pa.nulls(0, dictionary_type.value_type)
     return pa.DictionaryArray.from_buffers(dictionary_type, count, [zeros, zeros], nothing)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 from array import array
 from collections.abc import Iterator
@@ -21,6 +22,14 @@ _RUN_FILES = 8192
 _FEW_FILES = 64
 """Fewer files become objects, because each Arrow array has a fixed cost."""
 _TAG_START = ord("<")
+
+
+def _read_into(descriptor: int, room: memoryview) -> int:
+    if hasattr(os, "readv"):  # it needs one system call fewer than a file object
+        return os.readv(descriptor, [room])
+    # On Windows, `FileIO` also switches the descriptor from text to binary mode.
+    with io.FileIO(descriptor, closefd=False) as file:
+        return file.readinto(room) or 0
 
 
 class SmallFiles:
@@ -48,7 +57,7 @@ class SmallFiles:
         try:
             descriptor = os.open(path or name, os.O_RDONLY)
             try:
-                size = os.readv(descriptor, [room])
+                size = _read_into(descriptor, room)
                 is_complete = size == listed_bytes < self._most_bytes or not os.read(descriptor, 1)
                 if not (size and is_complete):
                     return False

@@ -105,7 +105,7 @@ def _typed(text: str, kind: str) -> str:
         if kind == "number" and (number := _DECIMAL.fullmatch(text)):
             return f"{number[1]}{int(number[2]):,}{number[3] or ''}"
         if (day := _DAY.fullmatch(text)) and (kind == "date" or (kind == "time" and "T" not in text)):
-            return f"{date.fromisoformat(day[1]):%-d %B %Y}"
+            return _written_day(date.fromisoformat(day[1]))
         if kind == "time":
             return written(parse_time(text, small_numbers=False))
     return " ".join(laid_out(text).split())
@@ -117,4 +117,8 @@ def _cut(text: str, characters: int) -> str:
 
 def written(moment: datetime) -> str:
     """A time in UTC, for people."""
-    return f"{moment:%-d %B %Y, %H:%M} UTC"
+    return f"{_written_day(moment)}, {moment:%H:%M} UTC"
+
+
+def _written_day(day: date) -> str:
+    return f"{day.day} {day:%B %Y}"  # Windows has no format for a day without a leading zero

@@ -4,8 +4,10 @@
 """
 
 from sardonyx.errors import MissingExtraError
+from sardonyx.system.platforms import require_posix
 
 try:
+    require_posix("the service")
     import aiohttp  # noqa: F401
     import fastapi  # noqa: F401
     import prometheus_client  # noqa: F401

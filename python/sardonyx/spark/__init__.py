@@ -21,6 +21,7 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 from sardonyx.compat.names import old_names
+from sardonyx.system.platforms import require_posix
 
 if TYPE_CHECKING:
     from sardonyx.spark.column.fields import FieldReader, field_reader
@@ -95,6 +96,7 @@ def __getattr__(name: str) -> Any:
     try:
         if name not in _PLACES:
             return old_names(__name__)(name)
+        require_posix("Sardonyx on Spark")
         module = importlib.import_module(f"{__name__}.{_PLACES[name]}")
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] not in {"pyspark", "py4j", "pandas", "numpy"}:

@@ -12,7 +12,7 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-__all__ = ["Found", "below", "matching", "numbered"]
+__all__ = ["Found", "below", "matching", "numbered", "with_slashes"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +27,11 @@ class Found:
     """The files and folders that `below` left out because their names start with a dot."""
     folders: list[str] = field(default_factory=list)
     """The folders that fit the pattern of `matching`, which does not enter them."""
+
+
+def with_slashes(path: str) -> str:
+    """A path with `/` between its steps. Windows accepts both separators."""
+    return path.replace(os.sep, "/")
 
 
 def below(folder: str) -> Found:
@@ -75,7 +80,7 @@ def matching(pattern: str) -> Found:
     for path in sorted(glob.glob(pattern, recursive=True)):
         if not os.path.isdir(path):
             _add(path, found)
-        elif not f"/{pattern}".endswith(("/**", "/**/*")):
+        elif not f"/{with_slashes(pattern)}".endswith(("/**", "/**/*")):
             found.folders.append(path)
     # `glob` passes over folders that it cannot look into.
     for place in sorted(_looked_into(pattern)):
@@ -99,7 +104,7 @@ def _add(path: str, found: Found) -> None:
 
 def _looked_into(pattern: str) -> set[str]:
     """The folders in which something is searched for a pattern."""
-    steps = pattern.split(os.sep)
+    steps = with_slashes(pattern).split("/")
     places: set[str] = set()
     for at, step in enumerate(steps):
         if glob.has_magic(step):

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from pathlib import Path
 from urllib.parse import unquote
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["is_postgresql_url", "is_remote", "local_path", "redacted", "uri_scheme"]
+__all__ = ["is_postgresql_url", "is_remote", "local_path", "path_of_uri", "redacted", "uri_scheme"]
 
 # One slash is enough, because `pathlib` collapses two. One letter is a Windows drive.
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(?:/|$)")
@@ -49,6 +50,12 @@ def redacted(location: str) -> str:
     return re.sub(r"(:/+)[^/]*:[^@]*@(?:[^/?]*@)?", r"\1***@", location, count=1).partition("?")[0]
 
 
+def path_of_uri(quoted: str) -> Path:
+    """The file that the path of a `file:` URI names. On Windows, that of `file:///C:/data` is `C:/data`."""
+    path = unquote(quoted)
+    return Path(re.sub("^/(?=[A-Za-z]:)", "", path) if sys.platform == "win32" else path)
+
+
 def local_path(value: str | os.PathLike[str], what: str) -> Path:
     """`value`, a path or a `file:` URI, as a path. Does not touch the file system; thread-safe.
 
@@ -66,7 +73,7 @@ def local_path(value: str | os.PathLike[str], what: str) -> Path:
     if uri_scheme(text) is None:
         return Path(text)
     if local := _LOCAL_FILE.fullmatch(text):
-        return Path(unquote(local[1]))
+        return path_of_uri(local[1])
     shown = redacted(text)
     raise SettingsError(
         f"{what} must be a local path, but {shown!r} is a URI: give a path on a local or mounted file system "

@@ -39,7 +39,7 @@ def table_paths(target: str, names: Iterable[str], format_name: str | None) -> d
         raise SettingsError(f"format is {format_name!r}; it must be parquet, csv or jsonl")
     if target in ("", "-") or "://" in target:
         raise SettingsError(f"the output {target!r} must be a local file or folder")
-    if path.is_dir() or target.endswith(os.sep) or not path.suffix:
+    if path.is_dir() or target.endswith(("/", os.sep)) or not path.suffix:
         return {name: path / f"{name}{suffix}" for name in names}
     endings = [suffix] if format_name else list(WRITERS)
     if path.suffix.lower() not in endings:

@@ -123,6 +123,10 @@ class LocalFolder(Folder):
             return (self.path / name).read_bytes()
         except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
             return None
+        except PermissionError:
+            if (self.path / name).is_dir():  # Windows has no error of its own for a folder
+                return None
+            raise
 
     def write(self, name: str, content: bytes) -> None:
         durable.write_bytes(self.path / name, content)

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, cast
-from urllib.parse import unquote, urlsplit
+from urllib.parse import urlsplit
 from xml.etree import ElementTree
 
 import xmlschema
@@ -17,6 +17,7 @@ from xmlschema.locations import FALLBACK_LOCATIONS
 from xmlschema.names import XML_NAMESPACE, XSD_NAMESPACE, XSD_SCHEMA, XSI_NAMESPACE
 
 from sardonyx.errors import SettingsError
+from sardonyx.system.locations import path_of_uri
 
 __all__ = ["load"]
 
@@ -92,7 +93,7 @@ def _error_notes(main: Any) -> list[str]:
 
 
 def _path(url: str) -> Path:
-    return Path(unquote(urlsplit(url).path))
+    return path_of_uri(urlsplit(url).path)
 
 
 def _checked(schema: Any, file: Path) -> Any:
