@@ -10,7 +10,7 @@ RUN apt-get update \
 WORKDIR /source
 COPY . .
 RUN /opt/build/bin/pip install --quiet --constraint constraints.txt maturin \
-    && /opt/build/bin/maturin build --release --locked --out /wheels
+    && PATH="/opt/build/bin:$PATH" pip wheel --no-build-isolation --no-deps --wheel-dir /wheels .
 
 # This image has the compiler and the OpenSSL headers that the extra amqp10 needs.
 FROM python:3.13-bookworm AS install

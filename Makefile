@@ -1,19 +1,21 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint rust-tests types release-core bench bench-full papers figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-everyday test-long test-servers test-spark test-versions test-alone test-rust costs soak list-soak endurance newest lint rust-lint rust-tests types release-core bench bench-full papers figures docs docs-check site clean
 SHELL := bash
 
 VENV := .venv
 BIN := $(VENV)/bin
 # The first of these that is new enough.
 IS_NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
-FOUND = $(shell for each in python3 python3.14 python3.13 python3.12 python3.11; do $$each $(IS_NEW_ENOUGH) && echo $$each && exit; done; echo python3)
+FOUND = $(shell for each in python3 python3.15 python3.14 python3.13 python3.12 python3.11; do $$each $(IS_NEW_ENOUGH) && echo $$each && exit; done; echo python3)
 # A build without optimisations, such as pyenv's default, takes half as long again. The system's build of the same
 # version replaces it, if there is one that can create environments.
 UNOPTIMISED := -c 'import sysconfig as s; "--enable-optimizations" in s.get_config_var("CONFIG_ARGS") or print("python" + s.get_python_version())' 2>/dev/null
 PYTHON ?= $(shell found=$(FOUND); system=/usr/bin/$$($$found $(UNOPTIMISED)); $$system -c 'import ensurepip' 2>/dev/null && echo $$system || echo $$found)
 # The search starts several interpreters, so it runs once, and nested calls of make get its result.
 export PYTHON := $(PYTHON)
+# The dependency group of pyproject.toml with a PySpark that runs on this machine's Java.
+SPARK_GROUP := $(shell $(PYTHON) python/sardonyx/system/java.py --group 2>/dev/null)
 # Every install takes the locked versions, also the one that maturin starts.
 LOCKED := PIP_CONSTRAINT=constraints.txt UV_CONSTRAINT=constraints.txt
 # uv installs faster than pip, but does not read pip's configuration. So it is given pip's indexes and certificates.
@@ -33,6 +35,9 @@ TOGETHER = $(MAKE) --jobs --no-print-directory OVERLAP=1
 CARGO := MAKEFLAGS= cargo
 # This shortens the builds of the profiles `quick` and `dev`. A wrapper of the user's, such as sccache, prevails.
 export RUSTC_WRAPPER ?= $(CURDIR)/.cargo/fewer-passes
+
+# The backend that pyproject.toml names calls maturin.
+export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
 
 # Tests start hundreds of processes, which should find bytecode even where the environment turns it off.
 # The threads of NumPy's OpenBLAS would spin in each of them.
@@ -88,9 +93,14 @@ $(VENV)/.built: $(VENV)/.tools $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST
 	$(DEVELOP) --skip-install
 	@touch $@
 
+# This file is missing after a change to a Java that needs another PySpark.
+$(VENV)/.group-$(SPARK_GROUP): | $(VENV)/.tools
+	@rm -f $(VENV)/.group-*
+	@touch $@
+
 # The packages of extras are installed without Sardonyx, so they need not wait for the build.
-$(VENV)/.extras: $(VENV)/.tools pyproject.toml
-	@$(INSTALL) --requirements pyproject.toml --extra spark --extra service
+$(VENV)/.extras: $(VENV)/.tools $(VENV)/.group-$(SPARK_GROUP) pyproject.toml
+	@$(INSTALL) --requirements pyproject.toml --extra spark --extra service --group $(SPARK_GROUP)
 	@touch $@
 
 # It is an editable install: a change of Python files needs no reinstall, and a later build replaces the core in place.
@@ -114,11 +124,12 @@ release-core: ## `make install` with the fully optimised core, which benchmarks 
 	@$(MAKE) --no-print-directory PROFILE=release install
 
 lock: $(VENV)/.tools ## update constraints.txt after a change of pyproject.toml; UPGRADE=1 takes the newest versions
-	$(BIN)/uv pip compile pyproject.toml --all-extras --group tools --universal --python-version 3.11 --no-annotate --quiet \
+	$(BIN)/uv pip compile pyproject.toml --all-extras --group tools --group wheels --group spark-older-java \
+		--no-emit-package pyspark --universal --python-version 3.11 --no-annotate --quiet \
 		--custom-compile-command 'make lock' --output-file constraints.txt $(if $(UPGRADE),--upgrade)
 
 java: python ## check that there are a Java that Spark runs on and a Rust that builds the core
-	@$(PYTHON) python/sardonyx/cli/java.py
+	@$(PYTHON) python/sardonyx/system/java.py
 	@command -v cargo >/dev/null || { echo 'cargo is missing; install Rust 1.88 or later (rustup.rs)' >&2; exit 1; }
 
 # Installs system packages, but only as root on Debian or Ubuntu. Otherwise it says what to install.
@@ -136,7 +147,7 @@ images: browser install ## take the pictures in docs/images/ again
 	SARDONYX_IMAGES=1 $(PYTEST) tests/console
 
 # The short steps that precede the build.
-PREPARE = $(TOGETHER) --silent $(VENV)/.profile-$(PROFILE) target/.fetched
+PREPARE = $(TOGETHER) --silent $(VENV)/.profile-$(PROFILE) $(VENV)/.group-$(SPARK_GROUP) target/.fetched
 
 # uv writes no bytecode, and Spark's processes would each compile the same modules.
 $(VENV)/.imported: $(VENV)/.extras
@@ -152,17 +163,18 @@ demo: java ## match a week of generated orders against 100,000 subscriptions on 
 PORTABLE := $(if $(filter Linux,$(shell uname -s)),--zig --compatibility manylinux2014)
 
 # The environment to try it in is new, so that the wheel is known to bring or name all that it needs.
-wheel: $(VENV)/.tools ## build a portable wheel in dist/ for all Pythons from 3.11 on, which pip installs without Rust, and try it
+wheel: $(VENV)/.tools ## build the sdist in dist/, and from it a portable wheel for all Pythons from 3.11 on, and try that
 	rm -rf dist
 	@$(if $(PORTABLE),$(INSTALL) ziglang)
-	PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= $(BIN)/maturin build --release --locked $(PORTABLE) --out dist
+	PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$(CURDIR)/target}" MATURIN_PEP517_ARGS='$(PORTABLE)' \
+		$(BIN)/uv build --python $(BIN)/python --no-build-isolation --out-dir dist
 	$(PYTHON) -m venv dist/try
 	dist/try/bin/python -m pip install --quiet dist/*.whl
 	dist/try/bin/sardonyx --version
 	rm -rf dist/try
 
 # A class-data archive halves the start of a JVM. Writing it pays off only for a tier that starts many.
-$(SPARK_CLASSES): $(VENV)/.tools | install
+$(SPARK_CLASSES): $(VENV)/.extras | install
 	rm -f $@
 	$(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
 
@@ -196,6 +208,9 @@ test-servers: install browser pgbouncer ## the tests on PostgreSQL, Kafka, messa
 	$(RUN_TIERS)
 
 test-spark: install $(SPARK_CLASSES) ## the tests on Spark
+	$(RUN_TIERS)
+
+test-versions: install ## the library's tests on Python 3.11 with the oldest packages, and on the newest Python with the newest
 	$(RUN_TIERS)
 
 test-alone: install ## the few tests that need an idle machine

@@ -52,14 +52,14 @@ def archive(*arguments):
 @pytest.mark.parametrize(
     ("tag", "options", "numpy", "pandas"),
     [
-        (PORTABLE, ["--python", "3.11"], "cp311-cp311-manylinux_2_27_x86_64", "2.3"),
+        (PORTABLE, ["--python", "3.11"], "cp311-cp311-manylinux_2_27_x86_64", "3.0"),
         (
             PORTABLE,
-            ["--python", "3.12.4", "--glibc", "2.26", "--with", "pandas>=3"],
+            ["--python", "3.12.4", "--glibc", "2.26", "--with", "pandas<3"],
             "cp312-cp312-manylinux2014_x86_64",
-            "3.0",
+            "2.3",
         ),
-        ("cp311-abi3-manylinux_2_28_aarch64", ["--python", "3.12"], "cp312-cp312-manylinux_2_28_aarch64", "2.3"),
+        ("cp311-abi3-manylinux_2_28_aarch64", ["--python", "3.12"], "cp312-cp312-manylinux_2_28_aarch64", "3.0"),
     ],
 )
 def test_the_dependencies_are_those_of_the_executors(ours, tag, options, numpy, pandas):

@@ -1,4 +1,4 @@
-"""A missing or old Java is told of at once, by every command that starts Spark."""
+"""A missing, old or too new Java is told of at once, by every command that starts Spark."""
 
 import os
 import subprocess
@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from sardonyx.cli import codes, java, main
+from sardonyx.cli import codes, main
+from sardonyx.errors import MissingExtraError
+from sardonyx.system import java
 from tests.cli.java_homes import install
 
 NEEDED = "Spark needs Java 17 or later.\nFound: "
@@ -25,21 +27,78 @@ def place(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
 @pytest.mark.parametrize("said", ['openjdk version "17.0.15" 2025-04-15', 'openjdk version "25-ea"', "another make"])
 def test_what_spark_runs_on(said: str, place: Path) -> None:
     install(place, f"echo 'Picked up JAVA_TOOL_OPTIONS: -Xmx1g' >&2; echo '{said}' >&2")
-    assert java.problem() is None
+    assert java.problem((4, 3)) is None
 
 
 @pytest.mark.parametrize("version", ["1.8.0_392", "11.0.2"])
 def test_too_old(version: str, place: Path) -> None:
     command = install(place, f"""echo 'openjdk version "{version}"' >&2""")
-    message = java.problem() or ""
+    message = java.problem((4, 3)) or ""
     assert message.startswith(f"{NEEDED}{command} is Java {version}.\n")
     assert "apt install openjdk-17" in message
-    assert java.problem(least=8) is None
+    assert java.problem((3, 5)) is None
+
+
+@pytest.mark.parametrize(
+    ("spark", "version", "is_refused"),
+    [
+        ((4, 1), 21, False),
+        ((4, 1), 23, True),
+        ((4, 0), 25, True),
+        ((3, 5), 17, False),
+        ((3, 5), 21, True),
+        ((4, 2), 25, False),
+    ],
+)
+def test_too_new_for_this_spark(spark: tuple[int, int], version: int, is_refused: bool, place: Path) -> None:
+    install(place, f"""echo 'openjdk version "{version}.0.1"' >&2""")
+    assert (java.problem(spark) is not None) == is_refused
+
+
+def test_java_23_with_the_security_manager(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    install(place, """echo 'openjdk version "23"' >&2""")
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", "-Djava.security.manager=allow")
+    assert java.problem((4, 1)) is None
+
+
+def test_spark_may_choose_another_java_itself(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SPARK_CONF_DIR", str(place))
+    (place / "spark-env.sh").write_text("# export JAVA_HOME=/opt/java\n")
+    assert java.problem((4, 1)) is not None
+    (place / "spark-env.sh").write_text("export JAVA_HOME=/opt/java\n")
+    assert java.problem((4, 1)) is None
+
+
+def test_the_demo_and_a_local_session_name_the_remedies(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from sardonyx.spark import session
+
+    command = install(place, """echo 'openjdk version "25.0.1"' >&2""")
+    monkeypatch.setattr("sardonyx.spark.portability.SPARK", (4, 1))
+    # Another test of this process may have started Spark.
+    monkeypatch.setattr(session.SparkSession, "getActiveSession", lambda: None)
+    monkeypatch.setattr(session.SparkSession, "_instantiatedSession", None)
+    monkeypatch.setattr(session, "launched_settings", lambda has_gateway: None)
+    message = (
+        f"Spark 4.1 does not run on Java 25.\nFound: {command} is Java 25.0.1.\n"
+        "Set JAVA_HOME to a Java 17 or 21, or upgrade Spark: pip install 'pyspark>=4.2,<5'"
+    )
+    assert CliRunner().invoke(main, ["demo"]).stderr == f"Error: {message}\n"
+    with pytest.raises(MissingExtraError) as caught:
+        session.local_session()
+    assert str(caught.value) == message
+
+
+@pytest.mark.parametrize(("version", "group"), [(21, "spark-older-java"), (25, "spark-newer-java")])
+def test_make_installs_a_spark_for_the_java(version: int, group: str, repository: Path, tmp_path: Path) -> None:
+    install(tmp_path, f"""echo 'openjdk version "{version}"' >&2""")
+    command = ["make", "--dry-run", "demo", f"PYTHON={sys.executable}", f"VENV={tmp_path / 'venv'}"]
+    environment = {**os.environ, "JAVA_HOME": str(tmp_path)}
+    assert f"--group {group}" in subprocess.check_output(command, cwd=repository, env=environment, text=True)
 
 
 def test_a_stand_in_for_java_that_does_not_run(place: Path) -> None:
     command = install(place, "echo 'Unable to locate a Java Runtime.'; exit 1")
-    assert f"Found: {command} does not run: Unable to locate a Java Runtime." in (java.problem() or "")
+    assert f"Found: {command} does not run: Unable to locate a Java Runtime." in (java.problem((4, 3)) or "")
 
 
 @pytest.mark.parametrize("arguments", [["demo"], ["run", "--source", "in", "-s", "q.txt"]])

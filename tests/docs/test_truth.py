@@ -83,9 +83,12 @@ def test_every_dependency_is_locked_within_its_range(repository: Path) -> None:
     text = (repository / "constraints.txt").read_text()
     assert "://" not in text
     locked = [Requirement(line) for line in text.splitlines() if not line.startswith("#")]
-    project = tomllib.loads((repository / "pyproject.toml").read_text())["project"]
+    declared = tomllib.loads((repository / "pyproject.toml").read_text())
+    project = declared["project"]
+    groups = declared["dependency-groups"]
+    locked += map(Requirement, groups["spark-older-java"] + groups["spark-newer-java"])
     for wanted in map(Requirement, chain(project["dependencies"], *project["optional-dependencies"].values())):
-        for python in ("3.11", "3.13"):
+        for python in ("3.11", "3.13", "3.15"):
             if wanted.name == "sardonyx" or not applies(wanted, python):
                 continue
             pins = (pin for pin in locked if pin.name == canonicalize_name(wanted.name) and applies(pin, python))

@@ -42,6 +42,9 @@ def test_program(): pass
 @pytest.mark.alone
 def test_waits_for_nobody(): pass
 
+@pytest.mark.versions
+def test_on_another_python(): pass
+
 @pytest.mark.soak
 def test_for_hours(): pass
 
@@ -69,6 +72,7 @@ SAMPLE_TIERS = {
     "long": ["test_costly", "test_waiting", "test_random"],
     "servers": ["test_on_a_server", "test_store[postgresql]"],
     "spark": ["test_on_spark", "test_program", "test_product[a-1]", "test_product[a-3]", "test_product[b-2]"],
+    "versions": ["test_on_another_python"],
     "alone": ["test_waits_for_nobody"],
 }
 

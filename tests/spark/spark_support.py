@@ -6,10 +6,17 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from sardonyx import Subscription
+
+needs_delta_lake = pytest.mark.skipif(
+    not version("pyspark").startswith("4.1."), reason="the Delta Lake of this test is built for Spark 4.1"
+)
 
 Pairs = set[tuple[str, str]]
 

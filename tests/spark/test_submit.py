@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 from collections import Counter
+from importlib.metadata import version
 
 import pyarrow.parquet as pq
 import pytest
@@ -48,7 +49,7 @@ def test_real_alerts_on_a_submitted_cluster_give_the_notifications_of_a_broker(r
     installing = {name: value for name, value in environment.items() if name != LOG_VARIABLE}
     subprocess.run([sys.executable, "-m", "venv", venv], check=True, env=installing)
     install = [venv / "bin" / "pip", "install", "--quiet", "--no-compile", "-c", repository / "constraints.txt"]
-    subprocess.run([*install, f"{wheels[0]}[spark]"], check=True, env=installing)
+    subprocess.run([*install, f"{wheels[0]}[spark]", f"pyspark=={version('pyspark')}"], check=True, env=installing)
 
     subscriptions = shutil.copy(repository / "python" / "sardonyx" / "demo" / "subscriptions.yaml", tmp_path)
     source = {"path": str(alerts), "stream": "alerts", "timestamp": "null"}

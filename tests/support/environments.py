@@ -8,6 +8,7 @@ import sys
 import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib.metadata import version
 from pathlib import Path
 from textwrap import dedent
 
@@ -39,24 +40,31 @@ def packed_wheel(folder: Path) -> Path:
 class Environment:
     """A virtual environment in a folder, where its commands run."""
 
-    def __init__(self, folder: Path, *requirements: str) -> None:
+    def __init__(self, folder: Path, *requirements: str, python: str | Path = sys.executable) -> None:
+        """The `requirements` get their locked versions, and PySpark that of the running environment."""
         self.folder, programs = folder, folder / "venv" / "bin"
-        _tool("venv", "--without-pip", programs.parent)
+        subprocess.run([python, "-m", "venv", "--without-pip", programs.parent], check=True)
         if requirements:
-            install = ("uv", "pip", "install", "--quiet", "--python", programs / "python")
-            _tool(*install, "-c", "constraints.txt", *requirements)
+            spark_pin = programs.parent / "spark.txt"
+            spark_pin.write_text(f"pyspark=={version('pyspark')}")
+            self.uv_install("-c", "constraints.txt", "-c", spark_pin, *requirements)
         self._variables = {name: value for name, value in os.environ.items() if "SPARK" not in name}
         self._variables |= {"PATH": f"{programs}{os.pathsep}{os.environ['PATH']}", "SPARK_LOCAL_IP": "127.0.0.1"}
+
+    def uv_install(self, *arguments: str | Path) -> None:
+        uncompressed = "--config-settings-package=pyspark:--build-option=--compression=stored"  # as in the Makefile
+        python = self.folder / "venv" / "bin" / "python"
+        _tool("uv", "pip", "install", "--quiet", "--python", python, uncompressed, *arguments)
 
     def pip_install(self, *requirements: str) -> None:
         """Install as a user does: with the versions that pip chooses, not the locked ones."""
         python = self.folder / "venv" / "bin" / "python"
         _tool("pip", "--python", python, "install", "--quiet", "--no-compile", *requirements)
 
-    def run(self, *command: str | Path) -> str:
+    def run(self, *command: str | Path, cwd: Path | None = None) -> str:
         """The output of a command, which must succeed."""
-        done = subprocess.run(command, cwd=self.folder, env=self._variables, capture_output=True, text=True)
-        assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
+        done = subprocess.run(command, cwd=cwd or self.folder, env=self._variables, capture_output=True, text=True)
+        assert done.returncode == 0, done.stdout[-30_000:] + done.stderr[-3000:]
         return done.stdout.strip()
 
     def sardonyx(self, arguments: str) -> str:

@@ -24,7 +24,7 @@ class Together(tuple):
 
 # The tests on servers often wait, and the Rust compiler uses that time. Spark's tests wait for triggers, and the long
 # tier uses that time.
-OTHERS = InOrder([Together([InOrder(["servers", Together(["spark", "long"])]), "rust"]), "alone"])
+OTHERS = InOrder([Together([InOrder(["servers", Together(["spark", "long"])]), "rust"]), "versions", "alone"])
 
 _UNVERIFIED = "-XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
 """The tiers do not verify the bytecode of Spark and Kafka at every start. The demo and the soak do."""
@@ -43,6 +43,8 @@ def command(tier, *, has_neighbour=False):
     pytest += ["--junit-xml", f"target/reports/test-{tier}.xml"]
     if tier == "alone":
         return pytest + _files_that_mention("mark.alone")
+    if tier == "versions":  # each of its tests starts a parallel run
+        return [*pytest, "tests/versions"]
     workers = 2 if tier == "spark" else len(os.sched_getaffinity(0)) if has_neighbour else "auto"
     pytest += ["--numprocesses", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
     return pytest + (_files_that_mention("spark") if tier == "spark" else [])

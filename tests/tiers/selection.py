@@ -15,7 +15,7 @@ import pytest
 from tests.tiers import costs
 from tests.tiers.costs import CHEAP, Cost
 
-TIERS = ("everyday", "long", "servers", "spark", "alone")
+TIERS = ("everyday", "long", "servers", "spark", "versions", "alone")
 
 WHOLE_PATHS = tomllib.loads(Path(__file__).with_name("whole_paths.toml").read_text(encoding="utf-8"))
 _WHOLE_PATH_IDS = {test for group in WHOLE_PATHS.values() for tests in group.values() for test in tests}
@@ -36,10 +36,12 @@ _METER = pytest.StashKey[costs.Meter]()
 
 
 def needs(item: pytest.Item) -> str | None:
-    """The tier that provides a test with Spark, a server or an idle machine; None if the test needs none of them."""
+    """The tier that provides a test with Spark, a server, other Pythons or an idle machine; None if it needs none."""
     parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
     if item.get_closest_marker("alone"):
         return "alone"
+    if item.get_closest_marker("versions"):
+        return "versions"
     if "spark" in item.fixturenames or item.get_closest_marker("spark"):
         return "spark"
     names = {value for value in parameters if isinstance(value, str)}
@@ -92,6 +94,7 @@ def tiers_of(item: pytest.Item) -> set[str]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=TIERS, help="run only the tests of this tier, and measure their costs")
+    parser.addoption("--no-costs", action="store_true", help="keep the costs that the last run of the tier measured")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -120,7 +123,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     """Save the measurements, and name the everyday tests that cost far more than is recorded."""
     tier = config.getoption("tier")
-    if not tier or not (measured := config.stash[_METER].measured()):
+    if not tier or config.getoption("no_costs") or not (measured := config.stash[_METER].measured()):
         return
     costs.REPORTS.mkdir(parents=True, exist_ok=True)
     costs.write(costs.REPORTS / f"costs-{tier}.tsv", measured)

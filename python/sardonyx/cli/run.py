@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from sardonyx.cli import codes, common, java, places
+from sardonyx.cli import codes, common, places
 from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, RECORD_IDS
 from sardonyx.cli.run_service import run_service
 from sardonyx.compat.cli import old_flag
@@ -22,6 +22,7 @@ from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.model import from_microseconds
 from sardonyx.system.locations import is_remote, local_path
+from sardonyx.system.platforms import require_posix
 
 if TYPE_CHECKING:
     from sardonyx.spark import BatchReport, PipelineSettings
@@ -35,20 +36,20 @@ _SQL_STATES = re.compile(r"(?: SQLSTATE: \w{5})+$")
 def load_spark() -> Any:
     """The Spark part of the package.
 
-    Raises `MissingExtraError` where PySpark or Java is not installed, and `SettingsError` on Spark Connect.
+    Raises `MissingExtraError` on Windows and without PySpark or a Java for it, and `SettingsError` on Spark Connect.
     """
+    require_posix("Sardonyx on Spark")
     try:
         import pyspark  # noqa: F401  the part loads it lazily, and here is the place to say what is missing
 
         from sardonyx import spark
-        from sardonyx.spark.portability import OLDEST_JAVA, require_classic
+        from sardonyx.spark.portability import require_classic, require_java
     except ModuleNotFoundError as error:
         raise MissingExtraError(
             f"this needs {error.name}, which is not installed: pip install 'sardonyx[spark]'"
         ) from None
     require_classic("this command")
-    if (missing := java.problem(OLDEST_JAVA)) is not None:
-        raise MissingExtraError(missing)
+    require_java()
     return spark
 
 

@@ -24,8 +24,6 @@ _WHEEL = re.compile(r"sardonyx-(?P<version>[^-]+)-(?:\d[^-]*-)?[^-]+-[^-]+-(?P<p
 _MANYLINUX = re.compile(r"manylinux_2_(?P<glibc>\d+)_(?P<machine>\w+)")
 _OLD_TAGS = {17: "manylinux2014", 12: "manylinux2010", 5: "manylinux1"}
 """By the minor version of glibc."""
-_PANDAS = "pandas<3"
-"""PySpark does not yet fully support pandas 3."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,8 +83,7 @@ def write_archive(
             f"Sardonyx needs Python {_dotted(_OLDEST_PYTHON)} or later, not {_dotted(python)}: ship an interpreter "
             "to the executors, as docs/guides/spark-cluster.md shows"
         )
-    names_pandas = any(re.match(r"pandas(?![\w.-])", each, re.IGNORECASE) for each in requirements)
-    wanted = [f"{wheel.path.absolute()}[spark-provided]", *requirements, *([] if names_pandas else [_PANDAS])]
+    wanted = [f"{wheel.path.absolute()}[spark-provided]", *requirements]
     with tempfile.TemporaryDirectory(prefix=".sardonyx-", dir=archive.parent) as scratch:
         packages, packed = Path(scratch) / "packages", Path(scratch) / archive.name
         _install(wanted, packages, python, wheel.platforms_for(glibc))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import warnings
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +15,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType, TimestampType
 
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.system import java
 from sardonyx.system.spark_sessions import is_connect, keeping_active_session
 
 if TYPE_CHECKING:
@@ -30,7 +32,6 @@ except ModuleNotFoundError:  # `pyspark-client` has no JVM to call
 __all__ = [
     "HAS_ARROW_UDF",
     "HAS_JVM",
-    "OLDEST_JAVA",
     "SCALA",
     "SPARK",
     "Py4JError",
@@ -40,6 +41,7 @@ __all__ = [
     "is_connect",
     "is_local",
     "require_classic",
+    "require_java",
     "to_arrow",
     "try_timestamp",
     "uses_connect",
@@ -51,7 +53,10 @@ SPARK = tuple(map(int, pyspark.__version__.split(".")[:2]))
 if SPARK < (3, 5):
     raise MissingExtraError(f"sardonyx.spark needs Spark 3.5 or later; {pyspark.__file__} is {pyspark.__version__}")
 
-OLDEST_JAVA = 17 if SPARK >= (4, 0) else 8
+# From 4.2 on, functions such as `lit` import PySpark's test helpers, which warn about pandas 3 without using it.
+# The warning still appears where a program uses pandas with Spark.
+warnings.filterwarnings("ignore", "PySpark does not yet fully support pandas", FutureWarning, r"pyspark\.testing\.")
+
 SCALA = "2.13" if SPARK >= (4, 0) else "2.12"
 """That of PySpark's own jars, for the names of connectors."""
 
@@ -85,6 +90,12 @@ def require_classic(what: str, spark: SparkSession | None = None) -> None:
             f"{what} needs the JVM of a classic Spark session, which Spark Connect does not offer. Run it with "
             f"spark-submit, or {remedy}. On Spark Connect, use `matcher`, `join` and `match_each_batch`"
         )
+
+
+def require_java() -> None:
+    """Raise `MissingExtraError` unless this PySpark runs on the Java that it would start."""
+    if (problem := java.problem(SPARK)) is not None:
+        raise MissingExtraError(problem)
 
 
 def add_file(spark: SparkSession, path: str) -> None:

@@ -18,7 +18,8 @@ from pyspark.sql import SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.jvm.sessions import launched_settings
-from sardonyx.spark.portability import SPARK, is_connect, is_local, uses_connect
+from sardonyx.spark.portability import SPARK, is_connect, is_local, require_java, uses_connect
+from sardonyx.system.platforms import require_posix
 
 __all__ = ["BATCH_SIZES", "SETTINGS", "local_session"]
 
@@ -104,7 +105,8 @@ def local_session(
     Otherwise the session is local: `cores` is the number of parallel tasks, `driver_memory` the memory of the
     whole JVM, and `settings` override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
     Every session that it starts reads Parquet and ORC in small batches, unless you have set their sizes.
-    A JVM that it starts exits if it runs out of memory.
+    A JVM that it starts exits if it runs out of memory. Without a Java that this Spark runs on, it raises
+    `MissingExtraError`.
     Not thread-safe: environment variables are set while the JVM starts.
     """
     settings = dict(settings or {})
@@ -152,6 +154,8 @@ def _connect(settings: dict[str, str]) -> SparkSession:
 
 def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> SparkSession:
     """Start the JVM and a session. What is tuned for one machine applies to a local master only."""
+    require_posix("Sardonyx on Spark")
+    require_java()
     given = {"spark.master": f"local[{cores},{TASK_ATTEMPTS}]"} | settings | _submit_arguments()
     with as_file(files("sardonyx.spark") / "log4j2.properties") as log4j:
         defaults = defaults | {"spark.driver.extraJavaOptions": f"-Dlog4j2.configurationFile={log4j.as_uri()}"}

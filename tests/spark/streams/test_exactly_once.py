@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 pytest.importorskip("pyspark")
-from tests.spark.spark_support import drop, orders
+from tests.spark.spark_support import drop, needs_delta_lake, orders
 from tests.support.servers import kafka
 
 pytestmark = pytest.mark.spark
@@ -105,6 +105,7 @@ def _expected() -> list[tuple[str, str]]:
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
+@needs_delta_lake
 def test_delta_lake_has_every_notification_once(tmp_path):
     _killed_and_finished(tmp_path, DELTA)
     program = START + DELTA + READ

@@ -9,7 +9,6 @@ import contextlib
 import getpass
 import json
 import os
-import shutil
 import signal
 import subprocess
 import time
@@ -18,13 +17,10 @@ from pathlib import Path
 from typing import Self
 from xml.sax.saxutils import quoteattr
 
-from filelock import FileLock
-
-from tests.support import loopback
-from tests.support.maven import CACHE, jars
+from tests.support import conda
+from tests.support.maven import jars
 from tests.support.servers.certificates import CLIENT, KEY_PASSWORD, make_certificates
 from tests.support.servers.kafka import free_port
-from tests.support.shared_data import unavailable
 
 RABBITMQ_VERSION, MOSQUITTO_VERSION, ARTEMIS_VERSION, CLASSIC_VERSION = "4.2.5", "2.0.20", "2.55.0", "6.1.7"
 USER, PASSWORD = "tester", "p@ss/s3cret"
@@ -150,7 +146,7 @@ class RabbitMQ(MessageBroker):
         (folder / "rabbitmq.conf").write_text(_RABBITMQ_SETTINGS.format(message_bytes=MESSAGE_BYTES, **vars(self)))
         (folder / "enabled_plugins").write_text("[rabbitmq_mqtt, rabbitmq_stomp, rabbitmq_auth_mechanism_ssl].")
         (folder / "inetrc").write_text('{lookup, [file]}.\n{host, {127,0,0,1}, ["localhost"]}.\n')
-        prefix = _installed(self.name, "rabbitmq-server", RABBITMQ_VERSION)
+        prefix = conda.installed(self.name, "rabbitmq-server", RABBITMQ_VERSION)
         self._command = [str(prefix / "lib/rabbitmq/sbin/rabbitmq-server")]
         self._environment = {
             "PATH": f"{prefix / 'bin'}{os.pathsep}{os.defpath}",
@@ -196,7 +192,7 @@ class Mosquitto(MessageBroker):
     def __init__(self, folder: Path, *lines: str) -> None:
         super().__init__(folder)
         self.ports, self.tls_ports = {"mqtt": free_port()}, {"mqtt": free_port()}
-        prefix = _installed(self.name, "mosquitto", MOSQUITTO_VERSION)
+        prefix = conda.installed(self.name, "mosquitto", MOSQUITTO_VERSION)
         self.programs = prefix / "bin"
         subprocess.run(
             [self.programs / "mosquitto_passwd", "-c", "-b", folder / "passwords", USER, PASSWORD], check=True
@@ -204,23 +200,6 @@ class Mosquitto(MessageBroker):
         own = _MOSQUITTO_SETTINGS.format(account=getpass.getuser(), **vars(self))
         (folder / "mosquitto.conf").write_text("\n".join([own, *lines, ""]))
         self._command = [str(prefix / "sbin/mosquitto"), "-c", "mosquitto.conf"]
-
-
-def _installed(name: str, package: str, version: str) -> Path:
-    """The conda environment with a broker, which is created when it is first asked for."""
-    prefix = CACHE / f"{name.lower()}-{version}"
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with FileLock(f"{prefix}.lock"):
-        if not (prefix / "installed").exists():
-            if (installer := shutil.which("micromamba") or shutil.which("conda")) is None:
-                unavailable(f"{name} is installed with micromamba or conda, and there is neither")
-            shutil.rmtree(prefix, ignore_errors=True)
-            wanted = ["--override-channels", "--channel", "conda-forge", f"{package}={version}"]
-            # The installer is not a test, and needs the network.
-            environment = {name: value for name, value in os.environ.items() if name != loopback.LOG_VARIABLE}
-            subprocess.run([installer, "create", "-qy", "--prefix", prefix, *wanted], check=True, env=environment)
-            (prefix / "installed").touch()
-    return prefix
 
 
 _ARTEMIS_SETTINGS = """<configuration xmlns="urn:activemq"><core xmlns="urn:activemq:core">

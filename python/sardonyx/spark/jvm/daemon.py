@@ -29,6 +29,8 @@ def _prefer_installed_pyspark() -> None:
 
 
 def _preload() -> None:
+    # PyArrow's jemalloc would start a thread, and a process with threads cannot fork safely.
+    os.environ.setdefault("JE_ARROW_MALLOC_CONF", "background_thread:false")
     for name in _PRELOADED:
         with suppress(Exception):  # a task that needs the module reports it; a mismatched NumPy raises `ValueError`
             importlib.import_module(name)
