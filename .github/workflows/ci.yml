@@ -19,6 +19,7 @@ concurrency:
 jobs:
   # The runner has no ../shared, so tests of recorded answers are skipped; see CONTRIBUTING.md.
   # Each tier has a job with the locked dependencies. Once a week, all of them run with the newest ones instead.
+  # The newest Python and Java run `make test`, and the versions in between run the demo.
   # The long tier has the random comparisons in full, so it tests the core as it is shipped.
   test:
     runs-on: ubuntu-24.04 # brings Rust, Chrome and chromedriver
@@ -26,19 +27,34 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13"]
-        targets: ${{ fromJSON(github.event_name == 'schedule' && '["newest"]' || '["test", "test-long PROFILE=release", "test-servers", "test-spark", "test-alone", "test-rust"]') }}
+        python: ["3.11"]
+        java: ["17"]
+        targets: ${{ fromJSON(github.event_name == 'schedule' && '["newest"]' || '["test", "test-long PROFILE=release", "test-servers", "test-spark", "test-versions", "test-alone", "test-rust"]') }}
+        include:
+          - python: "3.13"
+            java: "21"
+            targets: demo
+          - python: "3.15"
+            java: "25"
+            targets: ${{ github.event_name == 'schedule' && 'newest' || 'test' }}
+    env:
+      # A new Rust brings new lints, which only the weekly run should meet. constraints.txt pins those of Python.
+      RUSTUP_TOOLCHAIN: ${{ github.event_name == 'schedule' && 'stable' || '1.95.0' }}
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          # The last one becomes `python`, and `make test-versions` needs the first.
+          python-version: |
+            3.15
+            ${{ matrix.python }}
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: ${{ matrix.java }}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq pgbouncer
       - uses: Swatinem/rust-cache@v2
         with:
@@ -47,11 +63,11 @@ jobs:
         uses: actions/cache@v4
         with:
           path: ~/.cache/sardonyx-tests
-          key: servers-${{ matrix.targets }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt') }}
+          key: servers-${{ matrix.targets }}-${{ matrix.python }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt', 'pyproject.toml') }}
           restore-keys: servers-${{ matrix.targets }}-
       - run: make PYTHON=python ${{ matrix.targets }}
 
-  # One abi3 wheel for each platform covers Python 3.11 and later.
+  # One abi3 wheel for each platform covers Python 3.11 and later. It is built from the sdist.
   wheel:
     if: github.event_name != 'schedule'
     runs-on: ${{ matrix.runner }}
@@ -78,8 +94,60 @@ jobs:
           name: wheel-${{ matrix.runner }}
           path: dist/*.whl
           if-no-files-found: error
+      - if: matrix.runner == 'ubuntu-24.04'
+        uses: actions/upload-artifact@v4
+        with:
+          name: sdist
+          path: dist/*.tar.gz
+          if-no-files-found: error
 
-  # Artifacts expire, so a tag gets a release that keeps its wheels.
+  # The next three jobs do not block a release.
+  first-steps:
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [windows-2025, macos-15]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: python -m pip install --constraint constraints.txt . pytest
+      - run: python -m tests.versions.first_steps
+
+  first-steps-on-alpine:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: |
+          docker run --volume "$PWD:/source" --workdir /source python:3.13-alpine sh -ec '
+            apk add --quiet build-base cargo
+            pip install --constraint constraints.txt . pytest
+            python -m tests.versions.first_steps'
+
+  container:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: docker build --file Containerfile --tag sardonyx .
+      - name: Start the service
+        run: |
+          docker run --detach --name sardonyx --publish 127.0.0.1:8484:8484 sardonyx
+          curl --fail --retry 30 --retry-delay 2 --retry-all-errors http://127.0.0.1:8484/healthz
+      - if: failure()
+        run: docker logs sardonyx
+
+  # Artifacts expire, so a tag gets a release that keeps its wheels and its sdist.
   release:
     if: github.ref_type == 'tag' && github.event_name == 'push'
     needs: [test, wheel]
@@ -90,10 +158,9 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          pattern: wheel-*
           merge-multiple: true
           path: dist
-      - name: Attach the wheels to the release
+      - name: Attach the wheels and the sdist to the release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
@@ -103,4 +170,4 @@ jobs:
           done
           gh release view "$GITHUB_REF_NAME" >/dev/null ||
             gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md and docs/upgrading.md."
-          gh release upload "$GITHUB_REF_NAME" dist/*.whl --clobber
+          gh release upload "$GITHUB_REF_NAME" dist/*.whl dist/*.tar.gz --clobber

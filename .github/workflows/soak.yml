@@ -47,5 +47,5 @@ jobs:
         uses: actions/cache@v4
         with:
           path: ~/.cache/sardonyx-tests
-          key: servers-${{ matrix.target }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt') }}
+          key: servers-${{ matrix.target }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt', 'pyproject.toml') }}
       - run: make PYTHON=python ${{ matrix.target }}
