@@ -493,12 +493,14 @@ class Index:
         dtd: Schema | None = None,
         recompile: bool = False,
         shares_constants: bool = True,
+        shares_optional_conditions: bool = True,
     ) -> Index:
         """Open an index of this or an earlier release; `IndexFormatError` if it is foreign, newer or damaged.
 
         Filters are mapped, unless their layout is outdated or `recompile` is set: then the file is verified, and they
         are compiled again. Query limits apply to later registrations only. Without `shares_constants`, joins share
-        only their thresholds, as they did on Spark up to release 0.5.0.
+        only their thresholds, as they did on Spark up to release 0.5.0. Without `shares_optional_conditions`, they
+        are compiled as in release 0.6.0.
         """
     def stats(self) -> dict[str, int]:
         """Counters and sizes, summed over segments; docs/internals/how-it-works.md describes each.

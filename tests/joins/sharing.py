@@ -21,12 +21,21 @@ def rows_of(shape: Shape, count: int) -> list[tuple[str, str, str]]:
     return [(str(number), query, "xscl") for number, query in enumerate(shape.queries(count))]
 
 
-def broker_without_sharing(folder: Path, settings: BrokerSettings = SETTINGS) -> Broker:
-    """An empty broker whose joins share only their thresholds."""
+def _empty_broker(folder: Path, settings: BrokerSettings, **sharing: bool) -> Broker:
     broker = Broker(settings)
     broker.save(folder / "empty.sdx")
-    broker._adopt(_core.Index.load(str(folder / "empty.sdx"), shares_constants=False), settings, None)
+    broker._adopt(_core.Index.load(str(folder / "empty.sdx"), **sharing), settings, None)
     return broker
+
+
+def broker_without_sharing(folder: Path, settings: BrokerSettings = SETTINGS) -> Broker:
+    """An empty broker whose joins share only their thresholds."""
+    return _empty_broker(folder, settings, shares_constants=False)
+
+
+def broker_with_fixed_conditions(folder: Path, settings: BrokerSettings = SETTINGS) -> Broker:
+    """An empty broker whose joins get the layouts of release 0.6.0."""
+    return _empty_broker(folder, settings, shares_optional_conditions=False)
 
 
 def answers(shape: Shape, first: Broker, second: Broker) -> list[str]:

@@ -171,7 +171,7 @@ def test_constants_windows_and_thresholds_are_searched(more: str) -> None:
     broker.publish(at(0, "a", left(12, more)))
     expected = [f"difference {n}" for n in (4, 5, 6, 7, 8)] + [f"factor {n}" for n in (0, 1, 2)] + ["text 3"]
     assert notified(broker, at(5, "b", right(3))) == sorted(expected + [f"block {n}" for n in range(7)])
-    assert broker.stats()["join_pairs"] == 2
+    assert broker.stats()["join_pairs"] == 1
 
 
 @pytest.mark.parametrize(

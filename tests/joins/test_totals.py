@@ -364,22 +364,22 @@ def test_windows_that_cannot_cross_are_not_looked_at() -> None:
     assert broker.stats()["join_threshold_searches"] <= 200
 
 
-def test_blocks_that_differ_in_thresholds_share_their_series() -> None:
+@pytest.mark.parametrize("others", ["", "[v >= -1][v < 99][v <= 99]"], ids=["one", "four"])
+def test_blocks_that_differ_in_thresholds_share_their_series(others: str) -> None:
     broker = Broker()
-    queries = [(f"s{n}", f"/e[v > {n}][k->c] GROUP{{c, 1 min}} HAVING count() >= 2", "xscl") for n in range(120)]
+    queries = [
+        (f"s{n}", f"/e[v > {n}]{others}[k->c] GROUP{{c, 1 min}} HAVING count() >= 2", "xscl") for n in range(120)
+    ]
     assert not broker.register_many(queries).warnings
     reports = played(broker, [event(0, 3), event(1, 1), event(2, 2)])
     assert [crossings(*reports, of=f"s{n}") for n in range(3)] == [[(1, "2")], [(2, "2")], []]
     assert broker.stats()["join_state_series_values"] == 3
 
 
-@pytest.mark.parametrize(
-    "block", ["/e[v[. > {n}]->v][k->c]", "/e[v > {n}][v > -1][v > -2][v > -3][k->c]"], ids=["below the root", "four"]
-)
-def test_other_thresholds_get_a_warning(block: str) -> None:
-    broker, query = Broker(), block + " GROUP{{c, 1 min}} HAVING count{of} >= 2"
-    of = "(distinct v)" if "->v" in block else "()"
-    report = broker.register_many((f"s{n}", query.format(n=n, of=of), "xscl") for n in range(120))
+def test_thresholds_below_the_root_get_a_warning() -> None:
+    broker = Broker()
+    query = "/e[v[. > {n}]->v][k->c] GROUP{{c, 1 min}} HAVING count(distinct v) >= 2"
+    report = broker.register_many((f"s{n}", query.format(n=n), "xscl") for n in range(120))
     assert len(report.warnings) == 1
     reports = played(broker, [event(0, 3), event(1, 1), event(2, 2)])
     assert [crossings(*reports, of=f"s{n}") for n in range(3)] == [[(1, "2")], [(2, "2")], []]

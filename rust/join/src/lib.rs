@@ -24,6 +24,6 @@ pub mod time;
 
 pub use plan::absences::doubts::relaxed;
 pub use plan::patterns::graph_minor::{filter_of, path_of};
-pub use plan::population::Population;
+pub use plan::population::{Population, Sharing};
 pub use plan::registration::registry::{Joins, Transaction};
 pub use plan::subscription::{RegisterError, Registration};

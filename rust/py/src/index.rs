@@ -151,7 +151,7 @@ impl Index {
     #[staticmethod]
     #[pyo3(signature = (
         path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false,
-        shares_constants=true
+        shares_constants=true, shares_optional_conditions=true
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's, all but one with a default
     fn load(
@@ -165,14 +165,20 @@ impl Index {
         dtd: Option<GivenSchema>,
         recompile: bool,
         shares_constants: bool,
+        shares_optional_conditions: bool,
     ) -> PyResult<Index> {
+        let sharing = match (shares_constants, shares_optional_conditions) {
+            (false, _) => sardonyx_join::Sharing::Thresholds,
+            (true, false) => sardonyx_join::Sharing::Structures,
+            (true, true) => sardonyx_join::Sharing::Conditions,
+        };
         let limits = AllLimits::read(limits)?;
         let xpush = xpush_settings(xpush)?;
         let compiling = compiling(strategy, dtd, limits.query)?;
         work(py, || {
             let cost_limit = cost_limit_or_default(cost_limit);
             let (subscriptions, origin) =
-                Subscriptions::open(&path, Loading { verify, recompile, shares_constants }, compiling, cost_limit)?;
+                Subscriptions::open(&path, Loading { verify, recompile, sharing }, compiling, cost_limit)?;
             let matchers = Matchers::new(cost_limit, with_schema(xpush, subscriptions.schema()));
             Ok(Index::of(subscriptions, matchers, limits, Some(origin)))
         })

@@ -366,7 +366,7 @@ impl JoinState {
             let upgrade = match numbering {
                 Some(1) => Upgrade::new(&population, SharedThresholds::None),
                 Some(2) => Upgrade::new(&population, SharedThresholds::ExceptTotals),
-                None | Some(3 | 4) => None,
+                None | Some(3..=5) => None,
                 Some(_) => return Err(malformed(Malformed("the witnesses are of a newer release of Sardonyx"))),
             };
             let numbering = upgrade.as_ref().map_or(&*population, Upgrade::legacy);

@@ -18,7 +18,9 @@ from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.portability import SPARK
 from tests.spark.joins.join_support import Driver
 from tests.spark.spark_support import configured
+from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle, counted, table_of
+from tests.support.generators import join_forms
 
 START = datetime(2026, 5, 1, tzinfo=UTC)
 SETTINGS = JoinSettings(lateness="0 s")
@@ -113,6 +115,36 @@ def test_the_driver_follows_subscribers_that_come_and_go(tmp_path, monkeypatch, 
             driver.batch(batch, rows)
         assert sorted(driver.told.rows[batch]["notification_id"].to_pylist()) == expected
         assert bool(driver.joins._engine.index.separate_join_patterns) == bool(unshared_batches)
+
+
+@pytest.mark.parametrize("former_batches", [0, 2])
+def test_the_driver_replays_subscribers_with_optional_conditions(tmp_path, monkeypatch, former_batches):
+    """The first batches may be numbered as by release 0.6.0. Each batch is repeated after a restart."""
+    random = Random(1)
+    driver = Driver(tmp_path, SETTINGS, monkeypatch)
+    library = Oracle(SETTINGS)
+    rules = [join_forms.RULES[name] for name in ("pair", "inner nodes", "next")]
+    queries = [join_forms.query(random, random.choice(rules), join_forms.FIELDS[:7]) for _ in range(30)]
+    stream = [join_runs.document(message) for message in join_forms.scenario_with_forms(0).messages]
+    notified = 0
+    for batch in range(4):
+        wanted = [Subscription(query, query, "xscl") for query in random.sample(sorted(set(queries)), 20)]
+        broker = Broker()
+        broker.register_many(wanted)
+        driver.publish(broker)
+        library.change(wanted)
+        part = stream[6 * batch : 6 * batch + 6]
+        expected = sorted(row[2] for row in library.publish(part).elements())
+        (rows,) = table_of(part).to_batches()
+        with monkeypatch.context() as earlier:
+            if batch < former_batches:
+                earlier.setattr(join_state, "_NUMBERING", 4)
+            driver.batch(batch, rows)
+        driver.restart()
+        driver.batch(batch, rows)
+        assert sorted(driver.told.rows[batch]["notification_id"].to_pylist()) == expected
+        notified += len(expected)
+    assert notified > 20
 
 
 @pytest.mark.parametrize("joins_on", ["executors", "driver"])

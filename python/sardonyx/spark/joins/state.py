@@ -57,11 +57,13 @@ _WITNESSES = pa.schema(
 )
 _METADATA = b"sardonyx"
 _HASH_BYTES = 16
-_NUMBERING = 4
+_NUMBERING = 5
 """How a logged batch numbers pattern nodes. Releases up to 0.2.0 name none, and have a node for each threshold.
 Release 0.3.0 names 2, and has such nodes for totals. Releases up to 0.5.0 name 3, and have a node for each list.
+Release 0.6.0 names 4, and has a node for each choice of conditions.
 A replay places new joins again, so a change to how the core splits blocks or shares steps needs a new number."""
 _UNSHARED_NUMBERING = 3
+_FIXED_CONDITIONS_NUMBERING = 4
 
 
 def witness_table(rows: pa.Table) -> pa.Table:
@@ -85,6 +87,7 @@ def engine_of(
         cost_limit=limits.cost_limit,
         limits=limits.for_core(),
         shares_constants=numbering > _UNSHARED_NUMBERING,
+        shares_optional_conditions=numbering > _FIXED_CONDITIONS_NUMBERING,
     )
     if index.content_hash != generation.content_hash:
         raise GenerationError(f"{generation.path} holds a different index than generation {generation.number} did")

@@ -84,7 +84,10 @@ impl Subscriptions {
         Subscriptions {
             filters: sardonyx_index::Population::default(),
             transformations: Transformations::default(),
-            joins: Joins::new(sardonyx_join::Population::new(compiling.limits, cost_limit).with_shared_constants()),
+            joins: Joins::new(
+                sardonyx_join::Population::new(compiling.limits, cost_limit)
+                    .with_sharing(sardonyx_join::Sharing::Conditions),
+            ),
             compiling,
             together: RwLock::new(()),
             reported_forms: Mutex::default(),

@@ -6,6 +6,8 @@
 
 use super::Map;
 use super::keys::KeySide;
+use crate::plan::parts::PatternNodeId;
+use crate::plan::patterns::paths::join_paths;
 use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
 use crate::state::tuples::tuple::Tuple;
@@ -42,6 +44,16 @@ impl HotKeyCounter {
     }
 }
 
+/// The path of a pattern node from the root of its document, without the conditions that are tests.
+fn absolute_text(population: &Population, id: PatternNodeId) -> String {
+    let node = &population.parts().pattern_nodes[id];
+    let text = node.absolute_path.map(|path| population.paths().full_text(path)).unwrap_or_default();
+    match node.key.parent.filter(|_| node.absolute_path == Some(node.key.path)) {
+        Some(parent) => join_paths(&absolute_text(population, parent), &text),
+        None => text,
+    }
+}
+
 /// Formats a key as `path = "value"`. `…` replaces a value that is stored as a hash, or is one of several in a
 /// composite key.
 pub(super) fn describe_key(
@@ -52,8 +64,7 @@ pub(super) fn describe_key(
 ) -> String {
     let parts = population.parts();
     let equalities = side.operands.iter().map(|operand| {
-        let path = parts.pattern_nodes[parts.operands[*operand].pattern_node].absolute_path;
-        let path = path.map(|path| population.paths().full_text(path)).unwrap_or_default();
+        let path = absolute_text(population, parts.operands[*operand].pattern_node);
         let stored: Vec<&[u8]> = tuple.cells_of(*operand).map(|cell| values.key(cell.value)).collect();
         match stored.iter().find(|value| stored.len() == 1 || xxh3_64(value) == key).and_then(|value| key_text(value)) {
             Some(text) => format!("{path} = {:?}", verbatim_texts(text).next().unwrap_or(text)),

@@ -30,7 +30,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
-const MAGIC: &[u8; 8] = b"SDXPLAN4";
+const MAGIC: &[u8; 8] = b"SDXPLAN5";
+/// Format 4 has the same layout, but no placement has optional tests.
+const MAGIC_WITHOUT_OPTIONAL_TESTS: &[u8; 8] = b"SDXPLAN4";
 /// Format 3 has no placements.
 const MAGIC_UNPLACED: &[u8; 8] = b"SDXPLAN3";
 /// Format 2 also lacks the names of quiet groups.
@@ -456,7 +458,7 @@ fn encode(version: u64, legacy_version: u64, entries: &PlanEntries) -> Vec<u8> {
 fn decode(bytes: &[u8]) -> Read<(u64, u64, PlanEntries)> {
     const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
     let mut reader = Reader::new(
-        [MAGIC, MAGIC_UNPLACED, MAGIC_WITHOUT_QUIET, MAGIC_AS_WRITTEN]
+        [MAGIC, MAGIC_WITHOUT_OPTIONAL_TESTS, MAGIC_UNPLACED, MAGIC_WITHOUT_QUIET, MAGIC_AS_WRITTEN]
             .iter()
             .find_map(|magic| bytes.strip_prefix(*magic))
             .ok_or(FOREIGN)?,
@@ -472,11 +474,12 @@ fn decode(bytes: &[u8]) -> Read<(u64, u64, PlanEntries)> {
             entry.meaning = u128::from_le_bytes(reader.take(16)?.try_into().map_err(|_| FOREIGN)?);
         }
     }
-    for (_, entry) in entries.iter_mut().filter(|_| bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_UNPLACED)) {
+    let has_placements = bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_WITHOUT_OPTIONAL_TESTS);
+    for (_, entry) in entries.iter_mut().filter(|_| has_placements || bytes.starts_with(MAGIC_UNPLACED)) {
         entry.quiet_names = reader.list(Reader::read_u64)?;
     }
     let legacy_version = if reader.is_empty() { version } else { reader.read_u64()? };
-    for (_, entry) in entries.iter_mut().filter(|_| bytes.starts_with(MAGIC)) {
+    for (_, entry) in entries.iter_mut().filter(|_| has_placements) {
         entry.placement = Placement::decode(reader.block()?)?.0;
     }
     Ok((version, legacy_version, entries.into_iter().collect()))

@@ -5,6 +5,7 @@
 //! file only maintains the tree. Callers implement their searches on `KdNode`.
 
 use super::cache_lines::prefetch;
+use super::number_sets::WILDCARD;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -58,6 +59,16 @@ impl Axes {
         }
         if order.len() <= most {
             return None;
+        }
+        // No search can rule out a box by an axis on which it has a wildcard, so such points are separated first. Ties keep
+        // the points with wildcards on the same axes together.
+        if let Some(axis) = (0..width).find(|axis| corners[*axis] == WILDCARD && corners[width + axis] > WILDCARD) {
+            let wildcards = |at: usize| points[at * width..][..width].iter().map(|coordinate| *coordinate == WILDCARD);
+            order.select_nth_unstable_by(order.len() / 2, |a, b| {
+                let by_coordinate = points[a * width + axis].cmp(&points[b * width + axis]);
+                by_coordinate.then_with(|| wildcards(*a).cmp(wildcards(*b)))
+            });
+            return Some(Axes { last: axis, ..self });
         }
         let mut axes = (1..=width).map(|turn| (last + turn) % width);
         let axis = axes.find(|axis| Some(*axis) != fallback && corners[*axis] < corners[width + axis]);

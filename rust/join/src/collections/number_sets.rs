@@ -16,6 +16,8 @@ use std::sync::{Arc, Weak};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(crate) const WORD_BITS: usize = u64::BITS as usize;
+/// A number that [`NumberSet::decide`] finds in every set. It may be mixed only with numbers that are not negative.
+pub(crate) const WILDCARD: i64 = i64::MIN;
 
 /// Bitmaps are compared by a *sample* of this many evenly spaced words.
 const SAMPLE_WORDS: usize = 8;
@@ -191,6 +193,14 @@ impl NumberSet {
     /// Returns whether the set has all numbers from `low` to `high` or none, or `None` if that is undecided.
     #[inline]
     pub(crate) fn decide(&self, low: i64, high: i64) -> Option<bool> {
+        if low == WILDCARD {
+            return (high == WILDCARD || (high >= 0 && self.decide_members(0, high) == Some(true))).then_some(true);
+        }
+        self.decide_members(low, high)
+    }
+
+    #[inline]
+    fn decide_members(&self, low: i64, high: i64) -> Option<bool> {
         let SetData { first, last, members, .. } = &*self.0;
         if high < *first || *last < low {
             return Some(false);

@@ -172,7 +172,7 @@ fn prefetch_groupings(population: &Population, witnesses: &[&Witness<'_>]) {
     }
     for grouping in groupings() {
         let tree = &grouping.thresholds.base;
-        black_box((grouping.any_query(population).right.nodes[0], tree.root().windows, tree.root().bounds.1[0]));
+        black_box((grouping.any_query(population).right.nodes[0], tree.root().windows, tree.root().bounds.1.get(0)));
         black_box((tree.ranks[0], tree.conditions[0].0.min_total));
     }
 }

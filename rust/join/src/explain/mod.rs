@@ -100,16 +100,13 @@ pub fn explain(population: &Population, subscription: &Subscription, documents: 
     // No XML is built here, so there is nothing to publish.
     registration.parsed.publish = None;
     alone.register([registration]);
-    // A shared path neither shows this subscription's thresholds nor selects by them, so the isolated population is
-    // used.
-    let has_bounds = subscription.steps.iter().any(|step| !population.queries()[*step].key.bounds.is_empty());
     let isolated = alone.find(&subscription.id);
     let trial_result =
         isolated.filter(|_| !documents.is_empty()).map(|isolated| run_trial(&alone, isolated, documents));
     let joined = trial_result.as_ref().map(|trial_result| trial_result.is_joined);
     let Trial { changes, failures, .. } = trial_result.unwrap_or_default();
-    let (population, subscription) =
-        isolated.filter(|_| has_bounds).map_or((population, subscription), |isolated| (&alone, isolated));
+    // A shared path neither shows this subscription's conditions nor selects by them, so the isolated population is used.
+    let (population, subscription) = isolated.map_or((population, subscription), |isolated| (&alone, isolated));
     let witnesses = extract_all(population, documents);
     let parsed = subscription.registration().parsed;
     let explainer = Explainer {
@@ -326,7 +323,8 @@ impl Explainer<'_, '_> {
             Reading::Text(Normal::Exact | Normal::Constant)
             | Reading::Measure(_)
             | Reading::Verbatim(_)
-            | Reading::Members(_) => path.to_owned(),
+            | Reading::Members(_)
+            | Reading::Test(_) => path.to_owned(),
             Reading::Mention(paths) => {
                 let path = &self.population.paths().get(paths.path).text;
                 format!(

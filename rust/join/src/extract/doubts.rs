@@ -14,7 +14,7 @@ use crate::plan::query::Query;
 use sardonyx_document::{Document, NodeId};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use sardonyx_query::eval::{EvaluateError, Evaluator, NodeRef, Value};
-use sardonyx_query::ir::cells::{self, ConstantRef, ExprId, QueryBuilder};
+use sardonyx_query::ir::cells::{self, Constant, ConstantRef, ExprId, QueryBuilder};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -110,8 +110,13 @@ pub(super) fn find_doubts(
                 Some((names.operand(id), normalized(document.string_value(candidate.node), normal).into_owned()))
             });
             let measures = query.key.bounds_of(false).iter().map(|bound| bound.dimension.operand).filter_map(|id| {
-                let (candidate, Reading::Measure(number)) = chosen(id)? else { return None };
-                Some((id, (*candidate.measures.get(number as usize)?)?))
+                let (candidate, reading) = chosen(id)?;
+                let tests = query.written_path(parts.operands[id].pattern_node).map_or(&[][..], |path| &path.tests);
+                let position = match reading {
+                    Reading::Measure(number) => number as usize,
+                    _ => tests.iter().position(|test| *test == id)?,
+                };
+                Some((id, (*candidate.measures.get(position)?)?))
             });
             found.push(Doubt { key: key.collect(), measures: measures.collect(), ..any_key(error) });
         }
@@ -141,15 +146,21 @@ fn choices(
     let nodes = &query.right.nodes;
     let mut choices: Vec<Vec<CandidateNode>> = vec![Vec::new()];
     for (id, pattern_node) in nodes.iter().map(|id| (id, &population.parts().pattern_nodes[*id])) {
-        let path = population.paths().get(query.written_path(*id).unwrap_or(pattern_node.key.path));
+        let written = query.written_path(*id);
+        let path = population.paths().get(written.map_or(pattern_node.key.path, |written| written.path));
+        let loosest_constants = path.loosest_constants();
+        let constants = if written.is_some_and(|written| !written.tests.is_empty()) {
+            loosest_constants.iter().map(Constant::as_ref).collect()
+        } else {
+            path.constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..])
+        };
         let mut builder = QueryBuilder { cells: path.query().cells.to_vec(), constants: Vec::new() };
         let relaxed = relaxed(&mut builder, path.query().root);
         let mut search = PathSearch {
             evaluator: Evaluator::new(document, symbols, 0),
             path: builder.query(path.query().root),
             relaxed,
-            constants: path
-                .constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..]),
+            constants,
             remaining: &mut *remaining,
         };
         search.evaluator.quote_values();

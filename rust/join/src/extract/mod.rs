@@ -6,6 +6,7 @@
 pub(crate) mod doubts;
 mod mentions;
 mod search;
+mod thresholds;
 pub mod value_text;
 mod variants;
 pub mod witnesses;

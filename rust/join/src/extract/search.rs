@@ -3,7 +3,7 @@
 //! First, the filter index lists the pattern nodes that occur in the document, which become the *targets*. Then each
 //! target's path is evaluated from the nodes of its parent, once for all blocks that share the target. The results go
 //! into flat buffers. Finally, those buffers are divided into one witness for each root. Each target has a separate
-//! allowance, so an expensive path fails alone. A node is dropped if no variant of a test accepts it (`variants.rs`).
+//! allowance, so an expensive path fails alone. A node is dropped if its tests rule out all queries (`variants.rs`).
 
 use super::doubts::find_doubts;
 use super::mentions::mention_keys;
@@ -21,6 +21,7 @@ use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
 use crate::plan::variants::index::filter_name;
+use crate::plan::variants::optional::test_bit;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, NodeId};
@@ -263,12 +264,13 @@ impl<'s> DocumentSearch<'s> {
             path.constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..])
         });
         let tested = path.filter(|path| !path.tests.is_empty());
-        self.has_tests |= tested.is_some();
+        let optional_tests = pattern_node.test_operands();
+        self.has_tests |= tested.is_some() || !optional_tests.is_empty();
         let has_many_targets = self.len() > FEW_PATTERN_NODES;
         // Only these operands copy the text of the node.
         let reads_text = |id: &&OperandId| match population.parts().operands[**id].reading {
             Reading::Text(normal) => normal != Normal::Constant,
-            Reading::Measure(_) | Reading::Members(_) | Reading::Mention(_) => false,
+            Reading::Measure(_) | Reading::Members(_) | Reading::Test(_) | Reading::Mention(_) => false,
             Reading::Verbatim(expression) => &*population.paths().get(expression).text == ".",
         };
         let values = pattern_node.operands.len();
@@ -289,8 +291,12 @@ impl<'s> DocumentSearch<'s> {
             }
             let keys = mention.map_or(Some(Vec::new()), |paths| self.select_for_each_key(paths))?;
             let mut tests = tested.map_or_else(Vec::new, |path| self.measure_tests(pattern_node, path));
+            let mut optional: SmallVec<[_; 4]> =
+                optional_tests.iter().map(|id| self.tests.optional_measures(*id, &self.buffers.selected)).collect();
             for at in 0..self.buffers.selected.len() {
-                if tests.iter().any(|measures| measures[at].is_none()) {
+                let passed = optional.iter().enumerate().filter(|(_, measures)| measures[at].is_some());
+                let passed = passed.fold(0, |bits, (position, _)| bits | test_bit(position));
+                if tests.iter().any(|measures| measures[at].is_none()) || !pattern_node.may_accept(passed) {
                     continue;
                 }
                 let node = self.buffers.selected[at];
@@ -315,6 +321,8 @@ impl<'s> DocumentSearch<'s> {
                     }
                     self.buffers.measures.extend(tests.iter_mut().filter_map(|measures| measures[at].take()));
                 }
+                let measures = optional.iter_mut().map(|measures| measures[at].take().unwrap_or(Measure::NONE));
+                self.buffers.measures.extend(measures);
                 for operand in &pattern_node.operands {
                     let value = match population.parts().operands[*operand].reading {
                         Reading::Verbatim(expression) if is_copy => self.cached_verbatim_value(expression, node)?,
@@ -530,7 +538,7 @@ impl<'s> DocumentSearch<'s> {
                 for (binding, at) in (start as u32..).zip(range.clone()) {
                     let value = match reading {
                         Reading::Text(normal) => normalized(document.string_value(nodes[at].1), normal).into(),
-                        Reading::Measure(number) | Reading::Members(number) => {
+                        Reading::Measure(number) | Reading::Members(number) | Reading::Test(number) => {
                             let width = found.measures.len() / nodes.len();
                             let measures = &self.buffers.measures[found.measures.start + at * width..][..width];
                             ValueText::of_measure(measures.get(number as usize).unwrap_or(&Measure::ALL))

@@ -1,11 +1,13 @@
-//! Computes the measures of a test (`plan/variants/`) at the nodes of one document.
+//! Computes the measures of a test (`plan/variants/`) at the nodes of one document. Thresholds are in `thresholds.rs`.
 //!
 //! A node whose inputs have occurred before gets its measure from a cache. For the other nodes, the index decides most
 //! variants together. The remaining variants are evaluated one by one, in rounds, so that an expensive variant fails alone.
 
+use super::thresholds::ThresholdSearch;
 use crate::collections::number_sets::{WORD_BITS, count_bits, flip, set_bits};
 use crate::plan::parts::OperandId;
 use crate::plan::patterns::measures::Measure;
+use crate::plan::patterns::paths::PathId;
 use crate::plan::patterns::split::TestContext;
 use crate::plan::population::Population;
 use crate::plan::scratch::MeasureCache;
@@ -41,6 +43,9 @@ pub(super) struct TestSearch<'s> {
     symbols: &'s DocumentSymbols,
     cache: &'s mut MeasureCache,
     progress: BTreeMap<OperandId, Progress>,
+    thresholds: Vec<(VariantId, ThresholdSearch<'s>)>,
+    /// Created for the first threshold.
+    evaluator: Option<Evaluator<'s>>,
     /// The budget of all tests. Each test may spend most of the rest, and at least `min_allowance`.
     pub(super) remaining: u64,
     min_allowance: u64,
@@ -56,8 +61,63 @@ impl<'s> TestSearch<'s> {
         (remaining, min_allowance): (u64, u64),
     ) -> TestSearch<'s> {
         cache.sync_with(population.version());
-        let (progress, unsearched) = Default::default();
-        TestSearch { population, document, symbols, cache, progress, remaining, min_allowance, unsearched }
+        TestSearch {
+            population,
+            document,
+            symbols,
+            cache,
+            progress: BTreeMap::new(),
+            thresholds: Vec::new(),
+            evaluator: None,
+            remaining,
+            min_allowance,
+            unsearched: BTreeSet::new(),
+        }
+    }
+
+    /// The budget of a test that the document has not needed so far.
+    fn allowance(&self) -> u64 {
+        (self.remaining / 4 * 3).max(self.min_allowance)
+    }
+
+    /// Like [`Self::measures`], for the operand of an optional test. It has no test if all queries omit it.
+    pub(super) fn optional_measures(&mut self, operand: OperandId, nodes: &[NodeId]) -> Vec<Option<Measure>> {
+        let test = self.population.parts().variants.tests.get(&operand);
+        let Some((test, key)) = test.and_then(|test| Some((test, test.key.as_ref()?))) else {
+            return vec![None; nodes.len()];
+        };
+        match test.threshold.zip(key.comparison) {
+            Some((threshold, comparison)) => self.threshold_measures(threshold, comparison, key.field.context, nodes),
+            None => self.measures(operand, key.field.context, nodes),
+        }
+    }
+
+    fn threshold_measures(
+        &mut self,
+        (variant, loosest): (VariantId, i64),
+        comparison: PathId,
+        context: TestContext,
+        nodes: &[NodeId],
+    ) -> Vec<Option<Measure>> {
+        let position = self.thresholds.iter().position(|(known, _)| *known == variant).unwrap_or_else(|| {
+            let comparison = self.population.paths().get(comparison);
+            self.thresholds.push((variant, ThresholdSearch::new(comparison, loosest, self.allowance())));
+            self.thresholds.len() - 1
+        });
+        let search = &mut self.thresholds[position].1;
+        let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(self.document, self.symbols, 0));
+        let allowance = search.remaining;
+        let mut measures = Vec::with_capacity(nodes.len());
+        if !self.unsearched.contains(&variant) {
+            let context_nodes = nodes.iter().map(|node| context_node(self.document, context, *node));
+            measures.extend(context_nodes.map_while(|node| search.measure(evaluator, node)));
+        }
+        self.remaining = self.remaining.saturating_sub(allowance - search.remaining);
+        if measures.len() < nodes.len() {
+            self.unsearched.insert(variant);
+            measures.resize(nodes.len(), None);
+        }
+        measures
     }
 
     /// Returns the measure for each node of a structure, or `None` for a node that no variant accepts.
@@ -68,14 +128,10 @@ impl<'s> TestSearch<'s> {
         nodes: &[NodeId],
     ) -> Vec<Option<Measure>> {
         let (test, document) = (&self.population.parts().variants.tests[&operand], self.document);
-        let context_node = |node: NodeId| match context.levels {
-            None => document.root_element(),
-            Some(levels) => (0..levels).fold(node, |child, _| document.node(child).parent),
-        };
         let mut measures = Vec::with_capacity(nodes.len());
         for batch in nodes.chunks(NODES_PER_BATCH) {
             let (mut missing, mut previous) = (Vec::new(), None::<(NodeId, Option<Option<Measure>>)>);
-            for node in batch.iter().copied().map(context_node) {
+            for node in batch.iter().map(|node| context_node(document, context, *node)) {
                 previous.take_if(|(other, _)| *other != node);
                 let (_, known) = previous.get_or_insert_with(|| (node, self.known_measure(operand, test, node)));
                 missing.extend(known.is_none().then_some((measures.len(), node)));
@@ -124,7 +180,7 @@ impl<'s> TestSearch<'s> {
         let mut progress = self.progress.remove(&operand).unwrap_or_else(|| Progress {
             candidates: Vec::new(),
             measures: BTreeMap::new(),
-            remaining: (self.remaining / 4 * 3).max(self.min_allowance),
+            remaining: self.allowance(),
         });
         let Progress { candidates, remaining, .. } = &mut progress;
         let allowance = *remaining;
@@ -205,6 +261,14 @@ impl<'s> TestSearch<'s> {
         }
         self.unsearched.extend(pending.into_iter().map(|(id, _)| id));
         *remaining = budget.left();
+    }
+}
+
+/// The node at which a test is evaluated for a selected node.
+fn context_node(document: &Document, context: TestContext, node: NodeId) -> NodeId {
+    match context.levels {
+        None => document.root_element(),
+        Some(levels) => (0..levels).fold(node, |child, _| document.node(child).parent),
     }
 }
 

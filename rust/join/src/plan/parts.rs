@@ -14,6 +14,7 @@ use super::registration::readers::BoundedReaders;
 use super::streams::stream_sets::StreamSetId;
 use super::totals::groupings::Groupings;
 use super::variants::Variants;
+use super::variants::optional::OptionalTests;
 use crate::collections::persistent::{Durations, IdList, SharedMap, SharedSlab};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -157,6 +158,9 @@ pub struct PatternNode {
     pub(crate) search_count: u32,
     /// For each threshold from the root down to this node, the smallest bound of any query.
     pub(crate) loosest_bounds: AncestorBounds,
+    pub(super) optional_tests: Option<Arc<OptionalTests>>,
+    /// How often queries read this node without using any of its optional tests.
+    pub(super) unconditional_count: u32,
     /// The position in [`Source::pattern_nodes`].
     position: u32,
     ref_count: u32,
@@ -176,6 +180,8 @@ pub(crate) enum Reading {
     ///
     /// Release 0.5.0 stored both ends of such a list, so its tables and all step groups have a second measure.
     Members(u32),
+    /// The measure with this number, which belongs to an optional test (`variants/optional.rs`).
+    Test(u32),
     /// One key of `sx:mentions`. The node is bound once for each of its keys (`extract/mentions.rs`).
     Mention(MentionPaths),
 }
@@ -192,7 +198,10 @@ pub(crate) struct MentionPaths {
 
 impl Reading {
     pub(crate) fn measure_number(self) -> Option<u32> {
-        if let Reading::Measure(number) | Reading::Members(number) = self { Some(number) } else { None }
+        match self {
+            Reading::Measure(number) | Reading::Members(number) | Reading::Test(number) => Some(number),
+            Reading::Text(_) | Reading::Verbatim(_) | Reading::Mention(_) => None,
+        }
     }
 }
 
@@ -310,6 +319,8 @@ impl Parts {
             has_doubt_filter: false,
             search_count: 0,
             loosest_bounds: AncestorBounds::new(),
+            optional_tests: None,
+            unconditional_count: 0,
             position,
             ref_count: 1,
         });
@@ -366,6 +377,9 @@ impl Parts {
             self.operands.remove(id);
             self.operand_ids.remove_mut(&(pattern_node, reading));
             self.pattern_nodes[pattern_node].operands.retain(|other| *other != id);
+            if matches!(reading, Reading::Test(_)) {
+                self.unlist_test(pattern_node, id);
+            }
         }
     }
 

@@ -2,14 +2,16 @@
 //!
 //! This file has the data and its accessors. `registration/edit.rs` adds and removes subscriptions.
 
+use super::compile::choices::SkeletonHistory;
 use super::conditions::Forms;
 use super::diagnostics::unselective_groups::UnselectiveJoins;
 use super::pairs::set_trie::SetTrie;
 use super::pairs::step_groups::StepGroupId;
-use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceId};
+use super::parts::{NO_PATH, OperandId, Parts, PatternNodeId, QueryId, SourceId};
 use super::patterns::bounds::Bound;
 use super::patterns::paths::PathId;
 use super::patterns::paths::{Paths, SharedThresholds};
+use super::patterns::split::TestContext;
 use super::query::{Query, QueryKey, SubscriptionId};
 use super::quiet::groups::QuietGroups;
 use super::registration::change_log::{ChangeLog, LogPosition, QueryChange};
@@ -40,6 +42,17 @@ pub struct Worker {
 /// The streams that the readers of one stream publish, each with its number of publishers.
 pub(super) type PublishedStreams = BTreeMap<Arc<str>, u32>;
 
+/// What the blocks of new subscriptions share. The earlier levels reproduce the populations of earlier releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// Only blocks that differ in thresholds share their nodes, and chains have no step groups.
+    Thresholds,
+    /// Blocks with conditions on the same fields share their nodes, as in release 0.6.0.
+    Structures,
+    /// Blocks share their nodes whichever conditions they have.
+    Conditions,
+}
+
 /// All registered joins at one moment.
 ///
 /// Equal queries and parts exist once. A published population is immutable: a writer edits a clone, which is cheap
@@ -50,9 +63,12 @@ pub struct Population {
     pub(super) limits: QueryLimits,
     pub(super) parts: Parts,
     pub(super) paths: Paths,
-    /// Whether new subscriptions get split paths and places in step groups.
-    pub(crate) shares_constants: bool,
-    /// For each structure, the path that a subscription has kept in its place, or else itself (`compile/layouts.rs`).
+    pub(super) sharing: Sharing,
+    /// What the subscribers of each skeleton have asked for (`compile/choices.rs`).
+    pub(super) histories: SharedMap<PathId, SkeletonHistory>,
+    /// For each structure, the block that totals with a general `HAVING` keep whole (`compile/layouts.rs`).
+    pub(super) whole_blocks: SharedMap<PathId, PathId>,
+    /// For each structure of release 0.6.0, the path that a subscription has kept in its place, or else itself.
     pub(crate) first_structures: SharedMap<PathId, PathId>,
     /// For each structure, how many earlier steps of chains have been kept out of step groups.
     pub(super) separate_steps: SharedMap<StepGroupId, u8>,
@@ -126,7 +142,9 @@ impl Population {
             limits,
             parts: Parts::default(),
             paths: Paths::default(),
-            shares_constants: false,
+            sharing: Sharing::Thresholds,
+            histories: SharedMap::default(),
+            whole_blocks: SharedMap::default(),
             first_structures: SharedMap::default(),
             separate_steps: SharedMap::default(),
             queries: SharedSlab::default(),
@@ -181,10 +199,10 @@ impl Population {
         Cow::Owned(written)
     }
 
-    /// Lets the subscriptions that are added from now on share the constants of their blocks and steps. Stored data must
-    /// then record their placements (`identity/placements.rs`).
-    pub fn with_shared_constants(self) -> Population {
-        Population { shares_constants: true, ..self }
+    /// Sets what the subscriptions that are added from now on share. Beyond [`Sharing::Thresholds`], stored data must
+    /// record their placements (`identity/placements.rs`).
+    pub fn with_sharing(self, sharing: Sharing) -> Population {
+        Population { sharing, ..self }
     }
 
     /// The source of a pattern node or of a variant.
@@ -193,10 +211,20 @@ impl Population {
         self.parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source)
     }
 
-    /// Whether the path of a pattern node is the structure of a split path.
+    /// Whether the queries of a pattern node may differ in variants, and not only in thresholds.
     pub(crate) fn is_split(&self, id: PatternNodeId) -> bool {
         let pattern_node = &self.parts.pattern_nodes[id];
-        pattern_node.absolute_path.is_some() && self.paths.get(pattern_node.key.path).is_structure()
+        (pattern_node.absolute_path.is_some() && self.paths.get(pattern_node.key.path).is_structure())
+            || self.parts.optional_tests(id).flatten().any(|test| !test.is_threshold())
+    }
+
+    /// The node at which the test with this operand is evaluated.
+    pub(crate) fn test_context(&self, id: OperandId) -> Option<TestContext> {
+        let operand = &self.parts.operands[id];
+        match &self.parts.variants.tests.get(&id)?.key {
+            Some(key) => Some(key.field.context),
+            None => self.paths.get(self.parts.pattern_nodes[operand.pattern_node].key.path).context_of(operand.reading),
+        }
     }
 
     /// Given the bounds of a block in a pattern table of release 0.5.0, returns the number of its entry.

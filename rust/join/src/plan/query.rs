@@ -227,9 +227,9 @@ pub struct Query {
 pub(crate) type AncestorBounds = SmallVec<[i64; 2]>;
 
 impl Query {
-    /// The path with its tests, for a split pattern node of the right block.
-    pub(crate) fn written_path(&self, id: PatternNodeId) -> Option<PathId> {
-        self.references.written_paths.iter().rfind(|(node, _)| *node == id).map(|(_, path)| *path)
+    /// The path with its tests, for a pattern node of the right block that has only a structure.
+    pub(crate) fn written_path(&self, id: PatternNodeId) -> Option<&WrittenPath> {
+        self.references.written_paths.iter().find(|written| written.pattern_node == id)
     }
 
     /// Adds a subscription to [`Query::versions`] or removes it. Returns whether an entry has appeared or disappeared.
@@ -292,6 +292,15 @@ pub(crate) struct PartReferences {
     pub(crate) pattern_nodes: Vec<PatternNodeId>,
     pub(crate) sources: Vec<SourceId>,
     pub(crate) variants: Vec<VariantId>,
-    /// The original paths of the split pattern nodes. The paths of the left block come first.
-    pub(crate) written_paths: Vec<(PatternNodeId, PathId)>,
+    /// Those of the right block.
+    pub(crate) written_paths: Vec<WrittenPath>,
+}
+
+/// The path that a subscriber has written for a pattern node which has only its structure.
+#[derive(Clone, Debug)]
+pub(crate) struct WrittenPath {
+    pub(crate) pattern_node: PatternNodeId,
+    pub(crate) path: PathId,
+    /// The optional test for each threshold of `path`. If this is empty, any thresholds are those of the structure.
+    pub(crate) tests: SmallVec<[OperandId; 2]>,
 }

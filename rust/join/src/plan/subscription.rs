@@ -67,10 +67,45 @@ pub(crate) enum BlockLayout {
     /// No path is split, so only thresholds are shared.
     #[default]
     Whole,
-    /// `levels` has an entry for each path with constants, and `numbers` has the variant of each test.
+    /// The paths have optional tests. `choices` has an entry for each conjunct, and `numbers` has the places of the
+    /// conditions among the tests and their variants (`variants/optional.rs`).
+    Open { choices: Vec<Choice>, numbers: Vec<u32> },
+    /// The subscription was restored from release 0.6.0. `levels` has an entry for each path with constants, and
+    /// `numbers` has the variant of each test.
     Split { levels: Vec<SplitLevel>, numbers: Vec<u32> },
     /// The subscription was restored from the pattern tables of release 0.5.0.
     Tables(Vec<TablePlace>),
+}
+
+impl BlockLayout {
+    /// The numbers that compiling the blocks has assigned, in that order.
+    pub(crate) fn numbers(&self) -> &[u32] {
+        match self {
+            BlockLayout::Open { numbers, .. } | BlockLayout::Split { numbers, .. } => numbers,
+            BlockLayout::Whole | BlockLayout::Tables(_) => &[],
+        }
+    }
+
+    pub(crate) fn with_numbers(self, numbers: Vec<u32>) -> BlockLayout {
+        match self {
+            BlockLayout::Open { choices, .. } => BlockLayout::Open { choices, numbers },
+            BlockLayout::Split { levels, .. } => BlockLayout::Split { levels, numbers },
+            BlockLayout::Whole | BlockLayout::Tables(_) => self,
+        }
+    }
+}
+
+/// What decides one conjunct of a path. Saved states contain the number of each choice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Choice {
+    /// The conjunct stays in the path of the pattern node.
+    Structure,
+    /// A test for this comparison, whose measure is a number.
+    Threshold,
+    /// The test of its field, whose measure is a set of variants.
+    Variant,
+    /// One test for all fields that have none of their own.
+    Remainder,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -33,8 +33,8 @@ pub struct Loading {
     pub verify: bool,
     /// Compile the filters again even if their layout is current, as a later release will.
     pub recompile: bool,
-    /// Whether joins may [share the constants of their blocks](sardonyx_join::Population::with_shared_constants).
-    pub shares_constants: bool,
+    /// What the blocks of joins share.
+    pub sharing: sardonyx_join::Sharing,
 }
 
 /// The file that subscriptions were loaded from.
@@ -91,18 +91,20 @@ impl Subscriptions {
         } else {
             sardonyx_index::Population::open(file)?
         };
-        opened.compile_others(others, loading.shares_constants, cost_limit).map_err(refused)?;
+        opened.compile_others(others, loading.sharing, cost_limit).map_err(refused)?;
         Ok((opened, origin))
     }
 
-    fn compile_others(&mut self, others: Entries, shares_constants: bool, cost_limit: u64) -> Result<(), String> {
+    fn compile_others(
+        &mut self,
+        others: Entries,
+        sharing: sardonyx_join::Sharing,
+        cost_limit: u64,
+    ) -> Result<(), String> {
         let limits = QueryLimits::STORED;
         let mut plans = Vec::new();
         // In the file's order: logged witnesses refer to parts of joins by the numbers that this order gives them.
-        let mut joins = sardonyx_join::Population::new(limits, cost_limit);
-        if shares_constants {
-            joins = joins.with_shared_constants();
-        }
+        let mut joins = sardonyx_join::Population::new(limits, cost_limit).with_sharing(sharing);
         for Entry { id, query, stream, context } in others.entries {
             let context = &others.contexts[context];
             let parsing = xquery::parser::StaticContext { namespaces: &context.pairs(), limits };

@@ -39,7 +39,9 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-const MAGIC: &[u8; 8] = b"SDXJOIN7";
+const MAGIC: &[u8; 8] = b"SDXJOIN8";
+/// Format 7 is format 8 without optional tests, and with three measures or none for each value of a total.
+const MAGIC_WITHOUT_OPTIONAL_TESTS: &[u8; 8] = b"SDXJOIN7";
 /// Format 6 is format 7 without the beginnings of joins, and without the versions of seen documents and possible losses.
 /// It also has no variants and no sets of numbers.
 const MAGIC_WITHOUT_BEGINNINGS: &[u8; 8] = b"SDXJOIN6";
@@ -54,7 +56,7 @@ const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXJOIN2";
 /// Format 1 is format 2 without the checksum.
 const MAGIC_UNCHECKED: &[u8; 8] = b"SDXJOIN1";
 /// Seeds the checksum, so that a damaged magic string does not pass for that of an earlier format.
-const SEED: u64 = 7;
+const SEED: u64 = 8;
 const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 const WATCHES: u32 = 1;
@@ -258,6 +260,7 @@ fn verify_header(bytes: &[u8]) -> Read<&[u8]> {
     }
     let formats = [
         (MAGIC, SEED),
+        (MAGIC_WITHOUT_OPTIONAL_TESTS, 7),
         (MAGIC_WITHOUT_BEGINNINGS, 6),
         (MAGIC_UNSHARED, 5),
         (MAGIC_SINGLE_WATERMARK, 3),
@@ -309,7 +312,8 @@ pub(crate) fn restore(
     let mut reader = Reader::new(verify_header(bytes).map_err(RestoreError::Header)?);
     let version = reader.read_u64()?;
     let clock = reader.option(Reader::read_i64)?;
-    let is_current = [MAGIC, MAGIC_WITHOUT_BEGINNINGS, MAGIC_UNSHARED].iter().any(|magic| bytes.starts_with(*magic));
+    let has_beginnings = bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_WITHOUT_OPTIONAL_TESTS);
+    let is_current = has_beginnings || bytes.starts_with(MAGIC_WITHOUT_BEGINNINGS) || bytes.starts_with(MAGIC_UNSHARED);
     let watermarks = if is_current { Some(reader.block()?) } else { None };
     let saved_subscriptions =
         reader.list(|reader| Ok((reader.text()?, Placement::decode(reader.block()?)?, reader.read_u64()?)))?;
@@ -318,7 +322,7 @@ pub(crate) fn restore(
         let stream = reader.option(Reader::text)?;
         let identity = (time, stream.map(Arc::<str>::from), Arc::from(reader.text()?));
         let digest = if is_current { reader.read_u64()? } else { UNKNOWN_CONTENT };
-        let version = if bytes.starts_with(MAGIC) { reader.read_u64()? } else { version };
+        let version = if has_beginnings { reader.read_u64()? } else { version };
         Ok((identity, Sighting { digest, version }))
     })?;
     let mut dropped = DroppedSubscriptions::default();
@@ -536,6 +540,7 @@ pub(crate) fn restore(
                     population,
                     section,
                     legacy,
+                    !bytes.starts_with(MAGIC),
                     &engine.state.values.sets,
                     &mut engine.state.timers,
                 )?;

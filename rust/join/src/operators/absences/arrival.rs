@@ -42,7 +42,7 @@ pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaite
 
 impl Population {
     /// An upper bound of the memory for the watches of one tuple, whose measures `measure_of` reads.
-    pub(crate) fn watch_bytes(&self, source: SourceId, measure_of: impl FnOnce(OperandId) -> Option<Measure>) -> usize {
+    pub(crate) fn watch_bytes(&self, source: SourceId, measure_of: impl Fn(OperandId) -> Option<Measure>) -> usize {
         let count = |plan: &WatchPlan| plan.awaited_with(measure_of).map_or(plan.shapes.len(), |awaited| awaited.len());
         self.watch_plan(source).map_or(0, count) * WATCH_BYTES
     }

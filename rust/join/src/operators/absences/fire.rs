@@ -512,7 +512,11 @@ impl AbsenceOperator<'_> {
         let find = |subject: u64| self.state.possible_losses.find(subject, earliest..=due);
         let [pattern_nodes, operands] = case.shape.stable_names(population);
         let streams = streams_of(population, [watch.awaited.source]).into_iter().flatten();
+        // Without a query, the thresholds of all queries count. Other variants are too many, and are asked for each query.
+        let nodes = case.shape.right.pattern_nodes().filter(|_| query.is_none());
+        let thresholds = nodes.flat_map(|id| population.parts().optional_tests(id)).filter_map(|test| test?.threshold);
         let variants = query.into_iter().flat_map(|query| population.right_variants(query));
+        let variants = variants.chain(thresholds.map(|(variant, _)| variant));
         let mut subjects = pattern_nodes
             .iter()
             .map(pattern_node_subject)

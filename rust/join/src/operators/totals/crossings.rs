@@ -11,13 +11,12 @@
 use super::arrival::Arrival;
 use super::sliding::{SeriesView, SlidingTotals};
 use crate::plan::parts::QueryId;
-use crate::plan::patterns::bounds::NO_BOUNDS;
 use crate::plan::totals::amount::{Amount, Decimal};
 use crate::plan::totals::rising_index::{MergeSortNode, MergeSortTree, RisingIndex, TotalCondition};
 use std::ops::Range;
 
 /// A condition that holds with the rows of a timestamp, and not without them.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct CrossedCondition {
     pub(super) condition: TotalCondition,
     pub(super) query: QueryId,
@@ -48,7 +47,7 @@ impl RisingIndex {
 
 /// Whether all values pass the block thresholds of all conditions below `node`.
 fn is_unfiltered(node: &MergeSortNode, arrival: &Arrival<'_>) -> bool {
-    node.bounds.1 == NO_BOUNDS || arrival.all_pass(node)
+    node.bounds.1.is_empty() || arrival.all_pass(node)
 }
 
 impl MergeSortTree {
@@ -137,7 +136,7 @@ impl MergeSortTree {
 
     fn push_crossed(&self, ranks: &[u32], total: Decimal, crossed: &mut Vec<CrossedCondition>) {
         crossed.extend(ranks.iter().map(|&rank| {
-            let (condition, query) = self.conditions[rank as usize];
+            let (condition, query) = self.conditions[rank as usize].clone();
             CrossedCondition { condition, query, total, rank }
         }));
     }

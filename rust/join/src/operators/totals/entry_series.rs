@@ -8,7 +8,7 @@ use super::enclosures::subtree_test;
 use super::moment::SeriesRow;
 use super::series::Series;
 use super::transitions::Slide;
-use crate::plan::patterns::bounds::BlockBounds;
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::Grouping;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,11 +60,11 @@ impl EntrySeries {
     }
 
     /// Removes the departure and the copy of an entry.
-    fn take(&mut self, bounds: BlockBounds) -> Option<SeriesCopy> {
-        if let Some(time) = self.departures.remove(&bounds) {
-            self.queue.remove(&(time, bounds));
+    fn take(&mut self, bounds: &BlockBounds) -> Option<SeriesCopy> {
+        if let Some(time) = self.departures.remove(bounds) {
+            self.queue.remove(&(time, bounds.clone()));
         }
-        self.copies.remove(&bounds).inspect(|copy| self.copy_bytes -= copy.memory_bytes())
+        self.copies.remove(bounds).inspect(|copy| self.copy_bytes -= copy.memory_bytes())
     }
 }
 
@@ -78,8 +78,8 @@ fn satisfiable_entries(slide: &mut Slide<'_>, shared: &Series, from: usize, may_
         let mut test =
             subtree_test(|views| Some(shared.table().subset_change(root.form(), views, time, may_be_observed)));
         root.search(&mut slide.searches, &mut test, &mut |entry| {
-            let bounds = entry.condition.bounds;
-            found.extend(measures.iter().any(|measures| measures.passes(&bounds)).then_some(bounds));
+            let bounds = &entry.condition.bounds;
+            found.extend(measures.iter().any(|measures| measures.passes(bounds)).then(|| bounds.clone()));
             false
         });
     }
@@ -106,18 +106,18 @@ pub(super) fn slide_entries<'g>(
     let is_current = (entries.evaluated_length, entries.may_be_observed) == (Some(length), may_be_observed);
     (entries.evaluated_length, entries.may_be_observed) = (Some(shared.len()), may_be_observed);
     let due = entries.queue.iter().take_while(|(departure, _)| *departure <= time);
-    let mut affected: BTreeSet<BlockBounds> = due.map(|(_, bounds)| *bounds).collect();
+    let mut affected: BTreeSet<BlockBounds> = due.map(|(_, bounds)| bounds.clone()).collect();
     if !is_current || !rows.is_empty() {
         affected.extend(satisfiable_entries(slide, shared, if is_current { length } else { 0 }, may_be_observed));
     }
     if entries.copies.len() > 2 * grouping.entry_indexes.size() {
-        affected.extend(entries.copies.keys().filter(|bounds| !grouping.entry_indexes.contains_key(*bounds)));
+        affected.extend(entries.copies.keys().filter(|bounds| !grouping.entry_indexes.contains_key(*bounds)).cloned());
     }
     // The next moment may belong to other entries.
     slide.next_moment = None;
     let max_bytes = entries.copy_bytes + room;
     for bounds in affected {
-        let (copy, Some(index)) = (entries.take(bounds), grouping.entry_indexes.get(&bounds)) else { continue };
+        let (copy, Some(index)) = (entries.take(&bounds), grouping.entry_indexes.get(&bounds)) else { continue };
         let SeriesCopy { mut series, position } =
             copy.unwrap_or_else(|| SeriesCopy { series: Series::for_grouping(&grouping.key), position: 0 });
         let counts = |at: &usize| shared.measures_at(*at).is_some_and(|measures| measures.passes(&bounds));
@@ -127,8 +127,8 @@ pub(super) fn slide_entries<'g>(
         slide.searches += COPY_SEARCHES + (VALUE_SEARCHES * (shared.len() - position)) as u64;
         (slide.index, slide.longest) = (index, index.longest_window());
         if let Some(departure) = evaluate(slide, &mut series, &counted) {
-            entries.departures.insert(bounds, departure);
-            entries.queue.insert((departure, bounds));
+            entries.departures.insert(bounds.clone(), departure);
+            entries.queue.insert((departure, bounds.clone()));
         }
         let copy = SeriesCopy { series, position: shared.len() };
         if copy.series.len() > 0 && entries.copy_bytes + copy.memory_bytes() <= max_bytes {

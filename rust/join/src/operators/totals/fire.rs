@@ -15,8 +15,8 @@ use super::sliding::SlidingTotals;
 use super::state::SeriesId;
 use super::transitions::Slide;
 use crate::operators::timer_output::TimerOutput;
-use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS};
 use crate::plan::population::Population;
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::state::results::crossing::Crossing;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{QueryResult, ResultDocument, Uncertainty};
@@ -41,13 +41,13 @@ fn crossing_results(arrival: &Arrival<'_>, key: &str, crossed: &[CrossedConditio
         (a.query, a.rank + 1, a.total) == (b.query, b.rank, b.total) && b.condition.since <= arrival.versions.0
     };
     let results = crossed.chunk_by(agree).map(|run| {
-        let CrossedCondition { condition, query, total, .. } = run[0];
+        let CrossedCondition { ref condition, query, total, .. } = run[0];
         // A single row must have passed the bounds of every condition that it has crossed.
-        let bounds = if arrival.rows.len() == 1 { NO_BOUNDS } else { condition.bounds };
+        let bounds = if arrival.rows.len() == 1 { BlockBounds::default() } else { condition.bounds.clone() };
         let view = (condition.since.max(arrival.versions.0), bounds);
-        let known = last.take().filter(|(former, crossing)| (*former, crossing.totals[0]) == (view, Some(total)));
+        let known = last.take().filter(|(former, crossing)| *former == view && crossing.totals[0] == Some(total));
         let (_, crossing) = last.insert(known.unwrap_or_else(|| {
-            let documents = seen.entry(view).or_insert_with(|| {
+            let documents = seen.entry(view.clone()).or_insert_with(|| {
                 let rows = arrival.rows.iter().filter(|row| row.counts_for(view.0, &condition.bounds));
                 distinct_documents(rows).into_iter().map(|origin| origin.document(arrival.time)).collect()
             });
@@ -124,7 +124,7 @@ impl TotalOperator<'_> {
             self.totals.edit_series(id, |series| series.swap_totals(&mut sliding));
         }
         self.totals.append(id, time, &moment);
-        self.totals.close_moment(id, time, moment, crossed.iter().map(|crossing| crossing.condition), is_final);
+        self.totals.close_moment(id, time, moment, crossed.iter().map(|crossing| crossing.condition.clone()), is_final);
         results
     }
 
@@ -152,7 +152,7 @@ impl TotalOperator<'_> {
                 evaluate(slide, series, &moment.rows)
             }
         });
-        let crossed = satisfied.iter().flat_map(|conditions| &conditions.entries).map(|entry| entry.condition);
+        let crossed = satisfied.iter().flat_map(|conditions| &conditions.entries).map(|entry| entry.condition.clone());
         self.totals.close_moment(id, time, moment, crossed, is_final);
         satisfied.iter().flat_map(|conditions| conditions.results(&self.totals.entries[id].key, time)).collect()
     }
@@ -182,7 +182,7 @@ impl TotalOperator<'_> {
                     .clone()
                     .next()
                     .filter(|_| grouping.has_bounds() || grouping.having_index.is_some())?;
-                if population.is_split(query.right.nodes[0]) {
+                if !query.references.written_paths.is_empty() {
                     return query.references.variants.iter().find_map(|id| find(variant_subject(population, *id)));
                 }
                 let written = self.totals.legacy_subjects.entry(found.query);

@@ -6,7 +6,7 @@
 use super::distinct::spilled_bytes;
 use super::row_measures::RowMeasures;
 use super::series::SeriesValue;
-use crate::plan::patterns::bounds::BlockBounds;
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::rising_index::TotalCondition;
 use crate::state::results::query_result::ResultDocument;
 use sardonyx_document::NodeId;

@@ -4,24 +4,60 @@
 //! its root, and counts only for the totals whose bounds those measures reach.
 
 use crate::collections::number_sets::SetPool;
-use crate::plan::patterns::bounds::MAX_BOUNDS;
-use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS, reaches_bounds};
+use crate::plan::patterns::bounds::FORMER_MAX_BOUNDS;
 use crate::plan::patterns::measures::Measure;
+use crate::plan::totals::block_bounds::BlockBounds;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::{SmallVec, smallvec};
 
-/// The measures of the root of a total's block, padded with [`Measure::NONE`].
-pub(super) type RootMeasures = [Measure; MAX_BOUNDS];
+/// The measures of the root of a total's block, by their numbers. All further measures are [`Measure::NONE`], and the
+/// last stored one never is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RootMeasures(SmallVec<[Measure; 2]>);
 
-pub(super) fn admit(measures: &RootMeasures, bounds: &BlockBounds) -> bool {
-    measures.iter().zip(bounds).all(|(measure, bound)| measure.admits(*bound))
+impl FromIterator<Measure> for RootMeasures {
+    fn from_iter<I: IntoIterator<Item = Measure>>(measures: I) -> RootMeasures {
+        let mut measures = SmallVec::from_iter(measures);
+        while measures.last() == Some(&Measure::NONE) {
+            measures.pop();
+        }
+        measures.shrink_to_fit();
+        RootMeasures(measures)
+    }
 }
 
-pub(super) fn limits(measures: &RootMeasures) -> BlockBounds {
-    measures.each_ref().map(Measure::limit)
+impl RootMeasures {
+    #[inline]
+    fn get(&self, number: usize) -> &Measure {
+        self.0.get(number).unwrap_or(&Measure::NONE)
+    }
+
+    pub(super) fn admit(&self, bounds: &BlockBounds) -> bool {
+        self.decisions((bounds, bounds)).all(|decision| decision == Some(true))
+    }
+
+    /// Whether no bound exceeds the limit of its measure.
+    pub(super) fn reach(&self, bounds: &BlockBounds) -> bool {
+        bounds.as_slice().iter().enumerate().all(|(number, bound)| self.get(number).limit() >= *bound)
+    }
+
+    pub(super) fn limits(&self) -> BlockBounds {
+        BlockBounds::new(&Vec::from_iter(self.0.iter().map(Measure::limit)))
+    }
+
+    /// For each measure, whether it admits all bounds between `loosest` and `strictest` or none; see [`Measure::decide`].
+    #[inline]
+    fn decisions(&self, (loosest, strictest): (&BlockBounds, &BlockBounds)) -> impl Iterator<Item = Option<bool>> {
+        let numbered = strictest.as_slice().iter().enumerate();
+        numbered.map(|(number, high)| self.get(number).decide(loosest.get(number), *high))
+    }
+
+    fn spilled_bytes(&self) -> usize {
+        if self.0.spilled() { size_of_val(&self.0[..]) } else { 0 }
+    }
 }
 
-/// The first byte of saved measures that contain a set. Otherwise that byte says whether they are exact.
+/// Up to release 0.6.0, the first byte of saved measures that contain a set. Otherwise it says whether they are exact.
 const WITH_SETS: u8 = 2;
 
 /// The measures of one value. The value counts if any of its roots passes all bounds.
@@ -39,20 +75,22 @@ impl RowMeasures {
         RowMeasures { per_root: smallvec![measures], is_exact: false }
     }
 
-    pub(super) fn exactly(bounds: BlockBounds) -> RowMeasures {
-        RowMeasures { per_root: smallvec![bounds.map(Measure::UpTo)], is_exact: true }
+    pub(super) fn exactly(bounds: &BlockBounds) -> RowMeasures {
+        let measures = bounds.as_slice().iter().copied().map(Measure::UpTo).collect();
+        RowMeasures { per_root: smallvec![measures], is_exact: true }
     }
 
     /// For a value that was stored without measures. Only subscriptions without bounds are old enough to see it.
     pub(super) fn unmeasured() -> RowMeasures {
-        RowMeasures::up_to([Measure::NONE; MAX_BOUNDS])
+        RowMeasures::up_to(RootMeasures::default())
     }
 
     /// Adds the roots of `other`, and drops the measures that others dominate.
     pub(super) fn extend(&mut self, other: &RowMeasures) {
         let includes = |outer: &RootMeasures, inner: &RootMeasures| {
             let is_looser = |a: &Measure, b: &Measure| !self.is_exact && a.as_set().is_none() && a.limit() >= b.limit();
-            outer.iter().zip(inner).all(|(a, b)| a == b || is_looser(a, b))
+            let mut pairs = (0..outer.0.len().max(inner.0.len())).map(|number| (outer.get(number), inner.get(number)));
+            pairs.all(|(a, b)| a == b || is_looser(a, b))
         };
         for measures in &other.per_root {
             if !self.per_root.iter().any(|known| includes(known, measures)) {
@@ -69,59 +107,62 @@ impl RowMeasures {
     /// Whether the value may count for some bounds between `loosest` and `strictest`.
     pub(super) fn passes_some(&self, (loosest, strictest): (&BlockBounds, &BlockBounds)) -> bool {
         self.per_root.iter().any(|measures| {
-            (0..MAX_BOUNDS).all(|at| measures[at].decide(loosest[at], strictest[at]) != Some(false))
-                && (!self.is_exact || reaches_bounds(strictest, &limits(measures)))
+            measures.decisions((loosest, strictest)).all(|decision| decision != Some(false))
+                && (!self.is_exact || strictest.reaches(&measures.limits()))
         })
     }
 
     /// Whether the value is known to count for all bounds between `loosest` and `strictest`.
     pub(super) fn passes_all(&self, (loosest, strictest): (&BlockBounds, &BlockBounds)) -> bool {
         self.per_root.iter().any(|measures| {
-            (0..MAX_BOUNDS).all(|at| measures[at].decide(loosest[at], strictest[at]) == Some(true))
-                && (!self.is_exact || reaches_bounds(loosest, &limits(measures)))
+            measures.decisions((loosest, strictest)).all(|decision| decision == Some(true))
+                && (!self.is_exact || loosest.reaches(&measures.limits()))
         })
     }
 
-    /// The value counts under these bounds, and under all looser bounds.
-    pub(super) fn guaranteed_bounds(&self) -> BlockBounds {
-        self.per_root.first().filter(|_| !self.is_exact && !self.has_sets()).map_or(NO_BOUNDS, limits)
+    /// Returns bounds under which the value counts, as it does under all looser bounds. They are no stricter than `known`.
+    pub(super) fn guaranteed_bounds(&self, known: Option<BlockBounds>) -> BlockBounds {
+        let Some(measures) = self.per_root.first().filter(|_| !self.is_exact && !self.has_sets()) else {
+            return BlockBounds::default();
+        };
+        match known {
+            Some(known) if measures.reach(&known) => known,
+            Some(known) => known.loosest(&measures.limits()),
+            None => measures.limits(),
+        }
     }
 
     fn has_sets(&self) -> bool {
-        self.per_root.iter().flatten().any(|measure| measure.as_set().is_some())
+        self.per_root.iter().flat_map(|measures| &measures.0).any(|measure| measure.as_set().is_some())
     }
 
     pub(super) fn spilled_bytes(&self) -> usize {
-        if self.per_root.spilled() { size_of_val(&self.per_root[..]) } else { 0 }
+        let roots = if self.per_root.spilled() { size_of_val(&self.per_root[..]) } else { 0 };
+        roots + self.per_root.iter().map(RootMeasures::spilled_bytes).sum::<usize>()
     }
 
     pub(super) fn write(&self, writer: &mut Writer) {
-        let has_sets = self.has_sets();
-        writer.bytes.push(if has_sets { WITH_SETS } else { self.is_exact.into() });
+        writer.bytes.push(self.is_exact.into());
         writer.length(self.per_root.len());
-        for measure in self.per_root.iter().flatten() {
-            if has_sets { measure.write(writer) } else { writer.write_i64(measure.limit()) }
+        for measures in &self.per_root {
+            writer.length(measures.0.len());
+            measures.0.iter().for_each(|measure| measure.write(writer));
         }
     }
 
     pub(super) fn read(reader: &mut Reader<'_>, sets: &SetPool) -> Read<RowMeasures> {
+        let is_exact = reader.take(1)?[0] != 0;
+        let per_root = reader.list(|reader| reader.list(|reader| Measure::read(reader, sets)))?;
+        Ok(RowMeasures { is_exact, per_root: per_root.into_iter().map(RootMeasures::from_iter).collect() })
+    }
+
+    /// Reads the format of release 0.6.0 and earlier, which has the same number of measures for every root.
+    pub(super) fn read_padded(reader: &mut Reader<'_>, sets: &SetPool) -> Read<RowMeasures> {
         let kind = reader.take(1)?[0];
         let read = |reader: &mut Reader<'_>| {
             if kind == WITH_SETS { Measure::read(reader, sets) } else { reader.read_i64().map(Measure::UpTo) }
         };
-        let per_root = reader.list(|reader| Ok([read(reader)?, read(reader)?, read(reader)?]))?;
+        let per_root = reader.list(|reader| (0..FORMER_MAX_BOUNDS).map(|_| read(reader)).collect())?;
         Ok(RowMeasures { is_exact: kind == 1, per_root: per_root.into_iter().collect() })
     }
-}
-
-pub(super) fn write_bounds(writer: &mut Writer, bounds: &BlockBounds) {
-    bounds.iter().for_each(|bound| writer.write_i64(*bound));
-}
-
-pub(super) fn read_bounds(reader: &mut Reader<'_>) -> Read<BlockBounds> {
-    let mut bounds = NO_BOUNDS;
-    for bound in &mut bounds {
-        *bound = reader.read_i64()?;
-    }
-    Ok(bounds)
 }

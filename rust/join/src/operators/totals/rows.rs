@@ -6,20 +6,18 @@
 use super::TotalOperator;
 use super::distinct::ValueKey;
 use super::moment::{RowOrigin, SeriesRow};
-use super::row_measures::RowMeasures;
-use super::row_measures::{RootMeasures, admit, limits};
+use super::row_measures::{RootMeasures, RowMeasures};
 use super::series::SeriesValue;
 use super::state::max_row_bytes;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Budget, Payer, ResourceBudget};
 use crate::plan::parts::{OperandId, QueryId};
-use crate::plan::patterns::bounds::MAX_BOUNDS;
-use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS, reaches_bounds};
-use crate::plan::patterns::measures::Measure;
+use crate::plan::patterns::measures::{Measure, OMITTED};
 use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
 use crate::plan::query::QueryOutput;
 use crate::plan::totals::amount::{Decimal, DecimalError};
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::{Grouping, Groupings, block_bounds};
 use crate::state::State;
 use crate::state::results::failure::{Failure, FailureReason};
@@ -30,7 +28,7 @@ use hashbrown::HashMap;
 use sardonyx_document::NodeId;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use sardonyx_transform::error::TransformError;
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -80,7 +78,7 @@ impl DocumentRows {
             let all_bounds: BTreeSet<BlockBounds> = if grouping.has_bounds() {
                 grouping.queries.iter().map(|id| block_bounds(population, &population.queries()[*id])).collect()
             } else {
-                BTreeSet::from([NO_BOUNDS])
+                BTreeSet::from([BlockBounds::default()])
             };
             for (key, row) in run.iter().flat_map(|(_, key, rows)| rows.iter().map(move |row| (key, row))) {
                 let passed = all_bounds
@@ -104,12 +102,8 @@ impl DocumentRows {
             if budget.is_excluded(&Payer::Query(first)) {
                 self.excluded.insert(first, grouping.clone());
             } else if grouping.thresholds.since() <= tuple.version {
-                let measures = if grouping.has_bounds() {
-                    root_measures(population, state, tuple)
-                } else {
-                    [Measure::NONE; MAX_BOUNDS]
-                };
-                if !reaches_bounds(&limits(&measures), &grouping.thresholds.loosest()) {
+                let measures = root_measures(population, state, tuple, grouping.thresholds.strictest());
+                if !measures.reach(grouping.thresholds.loosest()) {
                     continue;
                 }
                 let payer = Payer::Totals(first);
@@ -167,7 +161,7 @@ impl DocumentRows {
         let row_measures = grouping.has_bounds().then(|| {
             let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
             Box::new(if is_upgraded {
-                RowMeasures::exactly(limits(measures))
+                RowMeasures::exactly(&measures.limits())
             } else {
                 RowMeasures::up_to(measures.clone())
             })
@@ -193,16 +187,19 @@ impl DocumentRows {
     }
 }
 
-fn root_measures(population: &Population, state: &State, tuple: &Tuple) -> RootMeasures {
-    let mut measures = [Measure::NONE; MAX_BOUNDS];
+/// Returns the measures for which some total has a bound in `strictest`. The root may have further tests for other joins.
+fn root_measures(population: &Population, state: &State, tuple: &Tuple, strictest: &BlockBounds) -> RootMeasures {
+    if strictest.is_empty() {
+        return RootMeasures::default();
+    }
+    let mut measures: SmallVec<[Measure; 8]> = smallvec![Measure::NONE; strictest.as_slice().len()];
     for cell in tuple.cells.iter().filter(|cell| cell.binding == 0) {
-        if let Some(number) =
-            population.parts().operands.get(cell.operand).and_then(|operand| operand.reading.measure_number())
-        {
+        let number = population.parts().operands.get(cell.operand).and_then(|operand| operand.reading.measure_number());
+        if let Some(number) = number.filter(|number| strictest.get(*number as usize) != OMITTED) {
             measures[number as usize] = state.values.measure(cell.value);
         }
     }
-    measures
+    measures.into_iter().collect()
 }
 
 fn unreadable_number_error(reader: &str, text: &str, why: DecimalError) -> TransformError {
@@ -278,7 +275,7 @@ impl TotalOperator<'_> {
                 .filter(|subscription| (since..=version).contains(&subscription.since))
             {
                 let bounds = block_bounds(population, &population.queries()[subscription.last_step()]);
-                let error = run.iter().find(|((_, measures), _)| admit(measures, &bounds)).map(|(_, (_, error))| error);
+                let error = run.iter().find(|((_, measures), _)| measures.admit(&bounds)).map(|(_, (_, error))| error);
                 failures.extend(
                     error.map(|error| {
                         Failure::new(number, subscription.id.clone(), FailureReason::Summand(error.clone()))

@@ -5,15 +5,16 @@
 
 use super::distinct::ValueKey;
 use super::moment::{Moment, RowOrigin, SeriesRow};
-use super::row_measures::{RowMeasures, read_bounds, write_bounds};
+use super::row_measures::RowMeasures;
 use super::series::SeriesValue;
 use super::state::{SeriesId, TotalState, moments_of};
 use super::upgrade::LegacySeries;
 use crate::collections::number_sets::SetPool;
 use crate::plan::identity::stable_names::StableName;
-use crate::plan::patterns::bounds::NO_BOUNDS;
+use crate::plan::patterns::bounds::FORMER_MAX_BOUNDS;
 use crate::plan::population::Population;
 use crate::plan::totals::amount::{Amount, Decimal};
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::{Grouping, Groupings};
 use crate::plan::totals::having::Columns;
 use crate::plan::totals::rising_index::TotalCondition;
@@ -28,12 +29,23 @@ const APPENDED: u8 = 1;
 const PAST: u8 = 2;
 const DISORDER: Malformed = Malformed("the values of a total are out of order");
 
+/// How the measures of values and the bounds of conditions are encoded.
+#[derive(Clone, Copy)]
+pub(super) enum BoundsFormat {
+    /// Each value and condition says how many it has.
+    Listed,
+    /// Up to release 0.6.0, a path with thresholds or tests gave all of them the same number.
+    Padded,
+    /// Up to release 0.6.0, any other path gave them none.
+    Absent,
+}
+
 /// The properties of a grouping that decide which fields are encoded. They are not stored, since the grouping's name
 /// implies them.
 #[derive(Clone, Copy)]
 pub(super) struct SeriesFormat<'c> {
     pub(super) aggregate: Aggregate,
-    pub(super) has_bounds: bool,
+    pub(super) bounds: BoundsFormat,
     pub(super) columns: Option<&'c Columns>,
 }
 
@@ -44,9 +56,18 @@ impl SeriesFormat<'_> {
     pub(super) fn of(grouping: &Grouping) -> SeriesFormat<'_> {
         SeriesFormat {
             aggregate: grouping.key.aggregate,
-            has_bounds: grouping.has_bounds(),
+            bounds: BoundsFormat::Listed,
             columns: grouping.key.columns.as_deref(),
         }
+    }
+
+    /// The format in which release 0.6.0 and earlier have saved the series of a grouping.
+    pub(super) fn former<'g>(population: &Population, grouping: &'g Grouping) -> SeriesFormat<'g> {
+        let root = &population.parts().pattern_nodes[grouping.any_query(population).right.nodes[0]];
+        let path = population.paths().get(root.key.path);
+        let has_measures = !path.thresholds.is_empty() || !path.tests.is_empty();
+        let bounds = if has_measures { BoundsFormat::Padded } else { BoundsFormat::Absent };
+        SeriesFormat { bounds, ..SeriesFormat::of(grouping) }
     }
 
     /// Writes a row without its origin.
@@ -58,9 +79,7 @@ impl SeriesFormat<'_> {
             SeriesValue::Text(text) => writer.block(text),
             SeriesValue::Number(number) => number.write(writer),
         }
-        if self.has_bounds {
-            row.measures.as_deref().unwrap_or(&RowMeasures::unmeasured()).write(writer);
-        }
+        writer.option(row.measures.as_deref(), |writer, measures| measures.write(writer));
     }
 
     fn read_value(self, reader: &mut Reader<'_>, sets: &SetPool) -> Read<SeriesRow> {
@@ -79,8 +98,21 @@ impl SeriesFormat<'_> {
                 SeriesValue::Number(Decimal::read(reader)?)
             }
         };
-        let measures = self.has_bounds.then(|| RowMeasures::read(reader, sets).map(Box::new)).transpose()?;
-        Ok(SeriesRow { version, value, column, measures, origin: None })
+        let measures = match self.bounds {
+            BoundsFormat::Listed => reader.option(|reader| RowMeasures::read(reader, sets))?,
+            BoundsFormat::Padded => Some(RowMeasures::read_padded(reader, sets)?),
+            BoundsFormat::Absent => None,
+        };
+        Ok(SeriesRow { version, value, column, measures: measures.map(Box::new), origin: None })
+    }
+
+    fn read_bounds(self, reader: &mut Reader<'_>) -> Read<BlockBounds> {
+        let bounds = match self.bounds {
+            BoundsFormat::Listed => reader.list(Reader::read_i64)?,
+            BoundsFormat::Padded => (0..FORMER_MAX_BOUNDS).map(|_| reader.read_i64()).collect::<Read<_>>()?,
+            BoundsFormat::Absent => Vec::new(),
+        };
+        Ok(BlockBounds::new(&bounds))
     }
 
     fn write_moment(self, writer: &mut Writer, moment: &Moment) {
@@ -95,9 +127,8 @@ impl SeriesFormat<'_> {
             writer.write_i64(condition.window);
             writer.write_u64(condition.since);
             condition.min_total.write(writer);
-            if self.has_bounds {
-                write_bounds(writer, &condition.bounds);
-            }
+            writer.length(condition.bounds.as_slice().len());
+            condition.bounds.as_slice().iter().for_each(|bound| writer.write_i64(*bound));
             if self.columns.is_some() {
                 writer.write_u64(condition.having_digest);
             }
@@ -116,7 +147,7 @@ impl SeriesFormat<'_> {
                 window,
                 since,
                 min_total: least,
-                bounds: if self.has_bounds { read_bounds(reader)? } else { NO_BOUNDS },
+                bounds: self.read_bounds(reader)?,
                 having_digest: if self.columns.is_some() { reader.read_u64()? } else { 0 },
             })
         })?;
@@ -184,12 +215,13 @@ impl TotalState {
     }
 
     /// Decodes [`Self::save`] into an empty state. Unknown groupings go to `legacy`, which keeps the series of earlier releases
-    /// and drops the rest.
+    /// and drops the rest. `is_former` says that release 0.6.0 or an earlier one has saved the state.
     pub(crate) fn restore<'p>(
         &mut self,
         population: &'p Population,
         reader: &mut Reader<'_>,
         mut legacy: LegacySeries<'p>,
+        is_former: bool,
         sets: &SetPool,
         timers: &mut Timers,
     ) -> Read<()> {
@@ -202,8 +234,10 @@ impl TotalState {
                 legacy.read(population, name, &mut block)?;
                 continue;
             };
+            let format =
+                if is_former { SeriesFormat::former(population, grouping) } else { SeriesFormat::of(grouping) };
             while !block.is_empty() {
-                self.add_series(grouping, SeriesFormat::of(grouping).read_series(&mut block, sets)?, timers)?;
+                self.add_series(grouping, format.read_series(&mut block, sets)?, timers)?;
             }
         }
         legacy.merge(|grouping, series| self.add_series(grouping, series, timers))

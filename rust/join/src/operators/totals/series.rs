@@ -11,8 +11,8 @@ use super::prefix_sums::PrefixSums;
 use super::row_measures::RowMeasures;
 use super::sliding::SlidingTotals;
 use super::table::ColumnTable;
-use crate::plan::patterns::bounds::{BlockBounds, MAX_BOUNDS, min_bounds, reaches_bounds};
 use crate::plan::totals::amount::{Amount, Decimal};
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::GroupingKey;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use std::ops::Range;
@@ -57,21 +57,20 @@ impl SeriesColumn {
 }
 
 /// The additional data of a series whose block has thresholds.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct SeriesMeasures {
     per_value: Vec<RowMeasures>,
     spilled_bytes: usize,
-    /// All values count under these bounds, and under looser ones.
-    common_bounds: BlockBounds,
+    /// All values count under these bounds, and under looser ones. `None` before the first value.
+    common_bounds: Option<BlockBounds>,
     totals: SlidingTotals,
 }
 
 impl SeriesMeasures {
     fn push(&mut self, at: usize, measures: RowMeasures) {
-        // A series can outlive subscriptions without thresholds, if others reuse their ids. The new subscriptions see
-        // none of the earlier values.
+        // The first subscription with bounds may be newer than the series. It sees none of the earlier values.
         self.per_value.resize_with(at, RowMeasures::unmeasured);
-        self.common_bounds = min_bounds(self.common_bounds, measures.guaranteed_bounds());
+        self.common_bounds = Some(measures.guaranteed_bounds(self.common_bounds.take()));
         self.spilled_bytes += measures.spilled_bytes();
         self.per_value.reserve_exact(usize::from(at == 0));
         self.per_value.push(measures);
@@ -149,7 +148,8 @@ impl Series {
 
     /// Whether all values are known to count under some bounds.
     pub(super) fn all_pass(&self, bounds: &BlockBounds) -> bool {
-        self.measures.as_ref().is_none_or(|measures| reaches_bounds(&measures.common_bounds, bounds))
+        let common = self.measures.as_ref().and_then(|measures| measures.common_bounds.as_ref());
+        common.is_none_or(|common| common.reaches(bounds))
     }
 
     /// Swaps the cached totals out or back in, so that they can change while the series is borrowed.
@@ -178,9 +178,7 @@ impl Series {
     /// Appends a value. `time` must not be before the last timestamp.
     pub(super) fn push(&mut self, time: i64, row: &SeriesRow) {
         if let Some(measures) = &row.measures {
-            let (common_bounds, totals) = ([i64::MAX; MAX_BOUNDS], SlidingTotals::default());
-            let new = || Box::new(SeriesMeasures { per_value: Vec::new(), spilled_bytes: 0, common_bounds, totals });
-            self.measures.get_or_insert_with(new).push(self.stamps.len(), (**measures).clone());
+            self.measures.get_or_insert_default().push(self.stamps.len(), (**measures).clone());
         }
         self.push_without_measures(time, row);
     }

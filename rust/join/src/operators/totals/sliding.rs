@@ -9,8 +9,8 @@ use super::arrival::{Arrival, distinct_texts, numbers};
 use super::moment::SeriesRow;
 use super::row_measures::RowMeasures;
 use super::series::{Series, SeriesColumn};
-use crate::plan::patterns::bounds::BlockBounds;
 use crate::plan::totals::amount::{Amount, Decimal};
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::rising_index::MergeSortNode;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -21,7 +21,7 @@ use std::ops::Range;
 const SHORT_WINDOW: usize = 32;
 
 /// Selects the values that count for the conditions below a node of the merge sort tree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct SeriesView {
     window: i64,
     since: u64,
@@ -33,12 +33,12 @@ pub(super) struct SeriesView {
 impl SeriesView {
     /// Includes every value that counts for any condition below `node`.
     pub(super) fn widest(node: &MergeSortNode) -> SeriesView {
-        SeriesView { window: node.windows.1, since: node.since.0, bounds: node.bounds, needs_all: false }
+        SeriesView { window: node.windows.1, since: node.since.0, bounds: node.bounds.clone(), needs_all: false }
     }
 
     /// Includes only values that count for all conditions below `node`.
     pub(super) fn narrowest(node: &MergeSortNode) -> SeriesView {
-        SeriesView { window: node.windows.0, since: node.since.1, bounds: node.bounds, needs_all: true }
+        SeriesView { window: node.windows.0, since: node.since.1, bounds: node.bounds.clone(), needs_all: true }
     }
 
     fn sees(&self, version: u64, passed: Option<&RowMeasures>) -> bool {
@@ -46,7 +46,8 @@ impl SeriesView {
         let passes = |measures: &RowMeasures| {
             if self.needs_all { measures.passes_all(bounds) } else { measures.passes_some(bounds) }
         };
-        version >= self.since && passed.is_some_and(passes)
+        // Only subscriptions without bounds are old enough to see a value without measures.
+        version >= self.since && passed.is_none_or(passes)
     }
 
     pub(super) fn sees_row(&self, row: &SeriesRow) -> bool {
@@ -162,9 +163,15 @@ impl Arrival<'_> {
 
     /// Returns the total of a view before the new rows, and the amount that the rows add.
     pub(super) fn sums(&self, view: &SeriesView, sliding: &mut SlidingTotals) -> (SignedSums, SignedSums) {
-        let (window, mut temporary) = (self.window_of(view), SlidingTotal::default());
-        let total = if window.len() > SHORT_WINDOW { sliding.0.entry(*view).or_default() } else { &mut temporary };
-        let before = total.slide(self.series, view, window.clone());
+        let window = self.window_of(view);
+        let slide = |total: &mut SlidingTotal| total.slide(self.series, view, window.clone());
+        let before = if window.len() <= SHORT_WINDOW {
+            slide(&mut SlidingTotal::default())
+        } else if let Some(total) = sliding.0.get_mut(view) {
+            slide(total)
+        } else {
+            slide(sliding.0.entry(view.clone()).or_default())
+        };
         let (rows, mut added) = (self.rows.iter().filter(|row| view.sees_row(row)), SignedSums::default());
         match self.series.column() {
             SeriesColumn::Roots => added.update(Amount::from_count(rows.count()), true),

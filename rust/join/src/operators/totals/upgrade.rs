@@ -8,11 +8,11 @@
 
 use super::moment::{Moment, SeriesRow};
 use super::row_measures::RowMeasures;
-use super::saved::{SavedSeries, SeriesFormat};
+use super::saved::{BoundsFormat, SavedSeries, SeriesFormat};
 use crate::collections::number_sets::SetPool;
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::patterns::bounds::BlockBounds;
 use crate::plan::population::Population;
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::{Grouping, GroupingKey, Groupings, block_bounds};
 use sardonyx_index::bytes::{Read, Reader};
 use std::collections::BTreeMap;
@@ -88,7 +88,8 @@ impl<'p> LegacySeries<'p> {
         let Some(&grouping) = windows.get(name) else { return Ok(()) };
         let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
         while !reader.is_empty() {
-            let (key, values, moments) = SeriesFormat::of(grouping).read_series(reader, &SetPool::default())?;
+            let (key, values, moments) =
+                SeriesFormat::former(population, grouping).read_series(reader, &SetPool::default())?;
             let series = by_key.entry(key.to_owned()).or_default();
             for run in values.chunk_by(|a, b| a.0 == b.0) {
                 let rows = &mut series.entry(run[0].0).or_default().moment.rows;
@@ -109,12 +110,12 @@ impl<'p> LegacySeries<'p> {
 
     /// Reads the series that were saved under `name`, unless no total needs them.
     pub(super) fn read(&mut self, population: &'p Population, name: &[u8], reader: &mut Reader<'_>) -> Read<()> {
-        let Some(&(grouping, bounds)) = self.targets.get(name) else {
+        let Some((grouping, bounds)) = self.targets.get(name).cloned() else {
             return self.read_window(population, name, reader);
         };
-        let format = SeriesFormat { aggregate: grouping.key.aggregate, has_bounds: false, columns: None };
+        let format = SeriesFormat { aggregate: grouping.key.aggregate, bounds: BoundsFormat::Absent, columns: None };
         let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
-        let bounded = |row: SeriesRow| SeriesRow { measures: Some(Box::new(RowMeasures::exactly(bounds))), ..row };
+        let bounded = |row: SeriesRow| SeriesRow { measures: Some(Box::new(RowMeasures::exactly(&bounds))), ..row };
         while !reader.is_empty() {
             let (key, values, moments) = format.read_series(reader, &SetPool::default())?;
             let (series, moments) = (by_key.entry(key.to_owned()).or_default(), BTreeMap::from_iter(moments));
@@ -124,7 +125,7 @@ impl<'p> LegacySeries<'p> {
             for (time, mut moment) in moments {
                 let merged = series.entry(time).or_default();
 
-                moment.reported.iter_mut().for_each(|condition| condition.bounds = bounds);
+                moment.reported.iter_mut().for_each(|condition| condition.bounds = bounds.clone());
                 merged.add_progress(&mut moment);
                 merged.moment.rows.extend(moment.rows.into_iter().map(bounded));
             }

@@ -9,10 +9,12 @@
 //! Doubts add no parts to a population, because Spark's checkpoints hold witnesses by the ids of their parts.
 
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
+use crate::plan::parts::{OperandId, PatternNodeId, Reading, SourceId};
+use crate::plan::patterns::bounds::Bound;
+use crate::plan::patterns::measures::OMITTED;
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::population::Population;
-use crate::plan::query::Query;
+use crate::plan::query::{Query, QueryKey};
 use crate::plan::variants::VariantId;
 use sardonyx_query::ir::cells::{self, Expr, ExprId, Function, NONE, PathStart, QueryBuilder, Step, Type};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -128,7 +130,7 @@ impl Population {
             return xxh3_64(&number.to_le_bytes());
         }
         let hashes = query.right.nodes.iter().filter_map(|id| {
-            let text = self.paths.full_text(query.written_path(*id)?);
+            let text = self.paths.full_text(query.written_path(*id)?.path);
             Some(xxh3_64_with_seed(text.as_bytes(), xxh3_64(&names.pattern_node(*id))))
         });
         hashes.fold(0, u64::wrapping_add)
@@ -138,12 +140,19 @@ impl Population {
     pub(crate) fn right_variants(&self, query: &Query) -> impl Iterator<Item = VariantId> {
         query.references.variants.iter().copied().filter(|id| {
             let variant = &self.parts.variants[*id];
-            query
-                .key
-                .bounds_of(false)
-                .iter()
-                .any(|bound| (bound.dimension.operand, bound.min) == (variant.operand, variant.bound()))
+            let is_threshold = self.parts.variants.tests[&variant.operand].is_threshold();
+            let mut bounds = query.key.bounds_of(false).iter().filter(|bound| bound.min != OMITTED);
+            bounds.any(|bound| {
+                bound.dimension.operand == variant.operand && (is_threshold || bound.min == variant.bound())
+            })
         })
+    }
+
+    /// Replaces [`Self::variants_hash`] in a doubt that applies to all variants. It keeps the doubts of blocks with
+    /// optional tests apart from those of the block that is only their structure.
+    pub(crate) fn any_variant_hash(&self, query: &QueryKey) -> u64 {
+        let is_test = |bound: &Bound| matches!(self.parts.operands[bound.dimension.operand].reading, Reading::Test(_));
+        query.bounds_of(false).iter().any(is_test).into()
     }
 
     /// Marks the pattern nodes and variants of a new query that need doubt filters. Returns the pattern nodes

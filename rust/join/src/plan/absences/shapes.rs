@@ -12,10 +12,10 @@ use crate::collections::persistent::{Durations, IdList};
 use crate::plan::conditions::{Form, TermTable};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::Reading;
-use crate::plan::parts::{OperandId, QueryId, Source, SourceId};
+use crate::plan::parts::{OperandId, Parts, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::Dimension;
 use crate::plan::patterns::measures::Measure;
-use crate::plan::patterns::measures::Reach;
+use crate::plan::patterns::measures::{OMITTED, Reach};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
 use crate::plan::streams::flows::{StreamSelector, streams_of};
@@ -210,16 +210,24 @@ impl Awaited {
     }
 }
 
+fn change_count<K: Ord + Clone>(counts: &mut RedBlackTreeMapSync<K, usize>, key: K, change: isize) {
+    match counts.get(&key).map_or(0, |count| *count).wrapping_add_signed(change) {
+        0 => _ = counts.remove_mut(&key),
+        count => counts.insert_mut(key, count),
+    }
+}
+
 /// Everything that a new tuple needs to know about the `NEXT` and absence queries that read its source, on either side.
 /// `registration/readers.rs` keeps it current.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WatchPlan {
     /// The queries that read the source on their left. A tuple opens one watch for each entry.
     pub(crate) shapes: BTreeMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
-    /// The first operand of the source's root that lists variants or steps.
-    members_operand: Option<OperandId>,
-    /// For each bound on that operand, the replies that its queries await, with their counts.
-    awaited_by_bound: RedBlackTreeMapSync<(i64, Awaited), usize>,
+    /// Each query is listed under its first bound on the source's root that stands for a variant or a step. These are the
+    /// replies that the queries of each such operand and bound await, with their counts.
+    awaited_by_bound: BTreeMap<OperandId, RedBlackTreeMapSync<(i64, Awaited), usize>>,
+    /// The same for the queries that have no such bound.
+    always_awaited: RedBlackTreeMapSync<Awaited, usize>,
     /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
     /// left.
     pub(crate) keys: [BTreeMap<IdList, u32>; 2],
@@ -271,19 +279,8 @@ impl WatchPlan {
         }
         (self.max_window, self.look_back) = (self.windows.longest().unwrap_or(0), self.look_backs.longest());
         self.next_count = self.next_count.wrapping_add_signed(change * isize::from(!is_absence));
-        let parts = population.parts();
-        let numbered = key.bounds_of(true).iter().filter_map(|bound| {
-            let operand = &parts.operands[bound.dimension.operand];
-            let Reading::Members(number) = operand.reading else { return None };
-            (operand.pattern_node == parts.sources[source].pattern_nodes[0]).then_some((number, bound))
-        });
-        if let Some((_, bound)) = numbered.min() {
-            self.members_operand = Some(bound.dimension.operand);
-            let entry = (bound.min, Awaited::by(key));
-            match self.awaited_by_bound.get(&entry).map_or(0, |count| *count).wrapping_add_signed(change) {
-                0 => _ = self.awaited_by_bound.remove_mut(&entry),
-                count => self.awaited_by_bound.insert_mut(entry, count),
-            }
+        if key.left == Some(source) {
+            self.count_awaited(population.parts(), source, key, change);
         }
         let mut is_bounded = false;
         for (is_left, _) in key.sides().filter(|(_, side_source)| *side_source == source) {
@@ -301,6 +298,26 @@ impl WatchPlan {
             streams_of(population, key.left)
                 .iter()
                 .for_each(|read| _ = update_count(&mut self.request_streams, read, is_added));
+        }
+    }
+
+    fn count_awaited(&mut self, parts: &Parts, source: SourceId, key: &QueryKey, change: isize) {
+        let numbered = key.bounds_of(true).iter().filter_map(|bound| {
+            let id = bound.dimension.operand;
+            let number = match parts.operands[id].reading {
+                Reading::Members(number) => number,
+                Reading::Test(number) if bound.min != OMITTED && !parts.variants.tests[&id].is_threshold() => number,
+                _ => return None,
+            };
+            (parts.operands[id].pattern_node == parts.sources[source].pattern_nodes[0]).then_some((number, bound))
+        });
+        let Some((_, bound)) = numbered.min() else {
+            return change_count(&mut self.always_awaited, Awaited::by(key), change);
+        };
+        let listed = self.awaited_by_bound.entry(bound.dimension.operand).or_default();
+        change_count(listed, (bound.min, Awaited::by(key)), change);
+        if listed.is_empty() {
+            self.awaited_by_bound.remove(&bound.dimension.operand);
         }
     }
 
@@ -337,18 +354,30 @@ impl WatchPlan {
     ///
     /// If 1,000 subscribers each await their own replies to a few watched products, that saves nine tenths of the work.
     #[inline]
-    pub(crate) fn awaited_with(
+    pub(crate) fn awaited_with(&self, measure_of: impl Fn(OperandId) -> Option<Measure>) -> Option<BTreeSet<Awaited>> {
+        if self.awaited_by_bound.is_empty() || self.shapes.len() <= 1 {
+            return None;
+        }
+        let mut awaited = BTreeSet::from_iter(self.always_awaited.keys().copied());
+        for (operand, listed) in &self.awaited_by_bound {
+            self.add_awaited(listed, &measure_of(*operand)?, &mut awaited)?;
+        }
+        Some(awaited)
+    }
+
+    /// Adds the replies whose bounds a measure admits. Returns `None` if that takes too long.
+    fn add_awaited(
         &self,
-        measure_of: impl FnOnce(OperandId) -> Option<Measure>,
-    ) -> Option<BTreeSet<Awaited>> {
-        let measure = measure_of(self.members_operand.filter(|_| self.shapes.len() > 1)?)?;
-        let (first, last) = (self.awaited_by_bound.first()?.0.0, self.awaited_by_bound.last()?.0.0);
-        let (mut ranges, mut awaited) = (vec![(first, last)], BTreeSet::new());
+        listed: &RedBlackTreeMapSync<(i64, Awaited), usize>,
+        measure: &Measure,
+        awaited: &mut BTreeSet<Awaited>,
+    ) -> Option<()> {
+        let mut ranges = vec![(listed.first()?.0.0, listed.last()?.0.0)];
         for _ in 0..STEPS_PER_SHAPE * self.shapes.len() {
-            let Some((low, high)) = ranges.pop() else { return Some(awaited) };
+            let Some((low, high)) = ranges.pop() else { return Some(()) };
             match measure.decide(low, high) {
                 Some(true) => {
-                    let entries = self.awaited_by_bound.range((low, Awaited { source: 0, is_next: false })..);
+                    let entries = listed.range((low, Awaited { source: 0, is_next: false })..);
                     let mut entries = entries.map_while(|((bound, awaited), _)| (*bound <= high).then_some(*awaited));
                     awaited.extend(entries.by_ref().take(self.shapes.len()));
                     entries.next().is_none().then_some(())?;

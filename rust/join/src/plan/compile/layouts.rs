@@ -1,92 +1,256 @@
-//! Chooses how the blocks of a subscription are split into structures and tests (`patterns/split.rs`).
+//! Divides the paths of a subscription into structures and optional tests (`plan/variants/optional.rs`).
 //!
-//! Every choice gives the same answers. It decides under which names the state stores the nodes, so a subscription keeps
-//! its layout until it is replaced.
+//! The division decides under which names the state stores the nodes, so a subscription keeps its *layout* until it is
+//! replaced. `choices.rs` chooses the layout of a new subscription, and `former_layouts.rs` has those of earlier releases.
 
+use super::choices::{SkeletonHistory, test_key};
 use super::queries::ReducedBlocks;
-use crate::plan::patterns::bounds::MAX_BOUNDS;
-use crate::plan::patterns::graph_minor::ReducedBlock;
-use crate::plan::patterns::paths::PathId;
-use crate::plan::patterns::split::{SplitLevel, SplitPath, SplitRules};
-use crate::plan::population::Population;
-use crate::plan::subscription::BlockLayout;
-use crate::plan::variants::index::CHUNK_SIZE;
+use crate::plan::patterns::conjuncts::DividedPath;
+use crate::plan::patterns::graph_minor::{ReducedBlock, ReducedNode};
+use crate::plan::patterns::paths::{CompiledPath, PathBounds, PathId, Paths};
+use crate::plan::patterns::split::SplitPath;
+use crate::plan::population::{Population, Sharing};
+use crate::plan::subscription::{BlockLayout, Choice};
+use crate::plan::variants::optional::{TestKey, TestedCondition};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::StaticContext;
 use std::collections::BTreeMap;
 
-/// The split paths of a subscription, by the numbers of their block and of their node in it.
-pub(super) type SplitPaths = BTreeMap<(usize, usize), SplitPath>;
+/// A path whose conditions have become optional tests of its structure.
+#[derive(Debug)]
+pub(super) struct OpenPath {
+    pub(super) structure: PathId,
+    /// The bounds for the thresholds of the structure.
+    pub(super) bounds: PathBounds,
+    pub(super) conditions: Vec<TestedCondition>,
+    /// The path with all its conditions.
+    pub(super) written: PathId,
+    /// For each parameter of `written`, the position of its condition.
+    pub(super) parameters: Vec<usize>,
+}
+
+/// The paths of a subscription that are not compiled whole, by the numbers of their block and of their node in it.
+///
+/// A subscription has only one of the two kinds. `layout` still lacks the numbers that compiling the blocks assigns.
+#[derive(Debug, Default)]
+pub(super) struct SharedPaths {
+    pub(super) open: BTreeMap<(usize, usize), OpenPath>,
+    pub(super) split: BTreeMap<(usize, usize), SplitPath>,
+    pub(super) layout: BlockLayout,
+}
+
+impl SharedPaths {
+    /// The structure of a node, and the bounds for its thresholds.
+    pub(super) fn structure(&self, place: (usize, usize)) -> Option<(PathId, PathBounds)> {
+        let open = self.open.get(&place).map(|path| (path.structure, path.bounds.clone()));
+        open.or_else(|| self.split.get(&place).map(|path| (path.structure, path.bounds.clone())))
+    }
+
+    pub(super) fn has_block(&self, number: usize) -> bool {
+        self.open.keys().chain(self.split.keys()).any(|(block, _)| *block == number)
+    }
+}
 
 impl Population {
-    /// Splits the blocks as `layout` says or, without a layout, as suits the population. Also returns the levels.
-    pub(super) fn split_blocks(
+    /// Divides the blocks as `layout` says or, without a layout, as suits the population.
+    pub(super) fn share_blocks(
         &mut self,
         blocks: &mut ReducedBlocks<'_>,
         layout: Option<&BlockLayout>,
         context: &StaticContext<'_>,
-    ) -> Result<(SplitPaths, Vec<SplitLevel>), XPathError> {
-        let (mut splits, mut levels) = (SplitPaths::new(), Vec::new());
-        let saved_levels = match layout {
-            None if self.shares_constants => &[][..],
-            None | Some(BlockLayout::Whole) => return Ok((splits, levels)),
-            Some(BlockLayout::Split { levels, .. }) => levels,
-            Some(BlockLayout::Tables(places)) => {
-                for (place, block) in places.iter().filter_map(|place| Some((place, blocks.reduced.get(place.block)?)))
-                {
-                    let written = self.paths.intern_as_written(&block.nodes[0].path, context)?;
-                    let split = self.paths.split_table_entry(written, place.table, place.number);
-                    splits.extend(split.map(|split| ((place.block, 0), split)));
+    ) -> Result<SharedPaths, XPathError> {
+        match (layout, self.sharing) {
+            (Some(BlockLayout::Open { choices, .. }), _) => self.open_blocks(blocks, choices, context),
+            (None, Sharing::Conditions) => self.open_blocks(blocks, &[], context),
+            (Some(BlockLayout::Split { levels, .. }), _) => self.split_blocks(blocks, levels, context),
+            (None, Sharing::Structures) => self.split_blocks(blocks, &[], context),
+            (Some(BlockLayout::Tables(places)), _) => self.split_table_entries(blocks, places, context),
+            (Some(BlockLayout::Whole), Sharing::Conditions) => {
+                for (_, node) in blocks.shareable_nodes() {
+                    self.record_whole_path(blocks, node, context)?;
                 }
-                return Ok((splits, levels));
+                Ok(SharedPaths::default())
             }
-        };
-        let mut is_sorted = false;
-        for block in blocks.reduced.iter_mut().filter(|block| block.nodes.len() > 2 && blocks.query.total.is_none()) {
-            is_sorted |= self.sort_nodes(block, context)?;
+            (Some(BlockLayout::Whole), _) | (None, Sharing::Thresholds) => Ok(SharedPaths::default()),
         }
-        for (number, block) in blocks.reduced.iter().enumerate() {
-            // A series stores only the measures of the root.
-            for (position, node) in
-                block.nodes.iter().enumerate().filter(|(at, _)| blocks.query.total.is_none() || *at == 0)
+    }
+
+    fn open_blocks(
+        &mut self,
+        blocks: &mut ReducedBlocks<'_>,
+        saved: &[Choice],
+        context: &StaticContext<'_>,
+    ) -> Result<SharedPaths, XPathError> {
+        let is_sorted = self.sort_blocks(blocks, CompiledPath::has_predicates, context)?;
+        let is_restored = !saved.is_empty();
+        let mut saved = saved.iter().copied();
+        let mut shared = SharedPaths::default();
+        let mut all_choices = Vec::new();
+        for (place, node) in blocks.shareable_nodes() {
+            let Some((mut path, skeleton)) = self.divide(node, context)? else { continue };
+            if blocks.has_general_having()
+                && !is_restored
+                && self.claim_whole_block(node, &mut path, skeleton, context)?
             {
-                let (whole, bounds) = blocks.intern_path(node, &mut self.paths, context)?;
-                if !self.paths.get(whole).has_unindexed_constants() {
-                    continue;
-                }
-                let written =
-                    if bounds.is_empty() { whole } else { self.paths.intern_as_written(&node.path, context)? };
-                let (level, split) = match saved_levels.get(levels.len()) {
-                    Some(level) => (*level, self.split_at(blocks, written, *level)),
-                    None => self.choose_split(blocks, written, whole),
-                };
-                levels.push(level);
-                if let Some(mut split) = split {
-                    if split.bounds == bounds {
-                        split.written = whole;
-                    }
-                    if !self.first_structures.contains_key(&split.structure) {
-                        self.first_structures.insert_mut(split.structure, split.structure);
-                    }
-                    splits.insert((number, position), split);
-                }
+                self.record_whole_path(blocks, node, context)?;
+                continue;
             }
+            let choices = self.choose(&path, skeleton, &mut saved);
+            let open = self.open_path(blocks, node, &mut path, &choices, context)?;
+            shared.open.extend(open.map(|open| (place, open)));
+            all_choices.extend(choices);
         }
-        if is_sorted && splits.is_empty() {
+        if !shared.open.is_empty() {
+            shared.layout = BlockLayout::Open { choices: all_choices, numbers: Vec::new() };
+        } else if is_sorted {
             // The parts must get the ids that the layout `Whole` gives them.
             *blocks = ReducedBlocks::new(blocks.query, blocks.stream);
         }
-        Ok((splits, levels))
+        Ok(shared)
     }
 
-    /// Sorts the branches of a block by their paths, so that a saved layout fits every wording of the same join. Returns
-    /// false if they need no sorting.
-    fn sort_nodes(&mut self, block: &mut ReducedBlock, context: &StaticContext<'_>) -> Result<bool, XPathError> {
-        let paths = block.nodes[1..].iter().map(|node| Ok(self.paths.intern(&node.path, context)?.0));
-        let paths = paths.collect::<Result<Vec<PathId>, XPathError>>()?;
-        if !paths.iter().any(|path| self.paths.get(*path).has_unindexed_constants()) {
-            return Ok(false);
+    /// Returns the conjuncts and the skeleton of a node. A node without conjuncts is only recorded in its history.
+    fn divide(
+        &mut self,
+        node: &ReducedNode,
+        context: &StaticContext<'_>,
+    ) -> Result<Option<(DividedPath, PathId)>, XPathError> {
+        let (whole, bounds) = self.paths.intern(&node.path, context)?;
+        let Some(mut path) = DividedPath::new(self.paths.get(whole), &bounds) else {
+            if !self.histories.get(&whole).is_some_and(SkeletonHistory::requires_nothing) {
+                self.edit_history(whole, |history, _| history.add_unconditional());
+            }
+            return Ok(None);
+        };
+        let skeleton = path.intern_skeleton(&mut self.paths);
+        Ok(Some((path, skeleton)))
+    }
+
+    fn edit_history<T>(&mut self, skeleton: PathId, edit: impl FnOnce(&mut SkeletonHistory, &mut Paths) -> T) -> T {
+        if !self.histories.contains_key(&skeleton) {
+            self.histories.insert_mut(skeleton, SkeletonHistory::default());
         }
+        edit(self.histories.get_mut(&skeleton).expect("the history was just inserted"), &mut self.paths)
+    }
+
+    fn choose(
+        &mut self,
+        path: &DividedPath,
+        skeleton: PathId,
+        saved: &mut impl Iterator<Item = Choice>,
+    ) -> Vec<Choice> {
+        self.edit_history(skeleton, |history, paths| history.add(paths, path, saved))
+    }
+
+    /// Records a path that keeps all its conjuncts, so that later choices take it into account.
+    fn record_whole_path(
+        &mut self,
+        blocks: &ReducedBlocks<'_>,
+        node: &ReducedNode,
+        context: &StaticContext<'_>,
+    ) -> Result<(), XPathError> {
+        if let Some((mut path, skeleton)) = self.divide(node, context)? {
+            self.choose(&path, skeleton, &mut std::iter::repeat(Choice::Structure));
+            if blocks.has_general_having() {
+                self.claim_whole_block(node, &mut path, skeleton, context)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a block is the first that a general `HAVING` has with its skeleton and its required equalities. Such totals
+    /// often agree on their block, and are faster on a series without measures.
+    fn claim_whole_block(
+        &mut self,
+        node: &ReducedNode,
+        path: &mut DividedPath,
+        skeleton: PathId,
+        context: &StaticContext<'_>,
+    ) -> Result<bool, XPathError> {
+        let written = self.paths.intern_as_written(&node.path, context)?;
+        let required = self.edit_history(skeleton, |history, _| history.required_equalities(path));
+        let (structure, _) = path.intern_structure(&mut self.paths, &required, false);
+        if !self.whole_blocks.contains_key(&structure) {
+            self.whole_blocks.insert_mut(structure, written);
+        }
+        Ok(self.whole_blocks[&structure] == written)
+    }
+
+    /// Applies the choices to the path of a node. Returns `None` if the path stays as it is.
+    fn open_path(
+        &mut self,
+        blocks: &ReducedBlocks<'_>,
+        node: &ReducedNode,
+        path: &mut DividedPath,
+        choices: &[Choice],
+        context: &StaticContext<'_>,
+    ) -> Result<Option<OpenPath>, XPathError> {
+        let mut chosen = path.conjuncts.iter().zip(choices);
+        let needs_constants =
+            chosen.any(|(conjunct, choice)| !conjunct.parameters.is_empty() && *choice != Choice::Threshold);
+        if choices == [Choice::Structure] && !needs_constants {
+            return Ok(None);
+        }
+        let whole = self.paths.intern(&node.path, context)?.0;
+        let mut written = whole;
+        if needs_constants {
+            written = self.paths.intern_as_written(&node.path, context)?;
+            *path = DividedPath::new(self.paths.get(written), &[]).expect("the same conjuncts with other constants");
+        }
+        let mut kept = Vec::new();
+        // Conjuncts with the same key form one condition, so `a != 1 and a != 2` is a variant beside `a != 3`.
+        let mut tests: Vec<(TestKey, Vec<usize>)> = Vec::new();
+        for (position, choice) in choices.iter().enumerate() {
+            match test_key(&mut self.paths, path, position, *choice) {
+                None => kept.push(position),
+                Some(key) => match tests.iter_mut().find(|(known, _)| *known == key) {
+                    Some((_, positions)) => positions.push(position),
+                    None => tests.push((key, vec![position])),
+                },
+            }
+        }
+        // A general `HAVING` evaluates a series either with measures or without, so the two must not share a source.
+        let is_separate = blocks.has_general_having() && (needs_constants || !tests.is_empty());
+        let (structure, bounds) = path.intern_structure(&mut self.paths, &kept, is_separate);
+        if tests.is_empty() && structure == blocks.intern_path(node, &mut self.paths, context)?.0 {
+            return Ok(None);
+        }
+        let mut parameters = vec![0; self.paths.get(written).thresholds.len()];
+        let mut conditions = Vec::new();
+        for (key, positions) in tests {
+            let conjuncts = positions.iter().map(|position| &path.conjuncts[*position]);
+            for parameter in conjuncts.clone().flat_map(|conjunct| &conjunct.parameters) {
+                parameters[*parameter] = conditions.len();
+            }
+            let bound = key.comparison.and(conjuncts.filter_map(|conjunct| conjunct.bound).max());
+            let condition = key.comparison.unwrap_or_else(|| path.intern_conjunction(&mut self.paths, &positions));
+            conditions.push(TestedCondition { key, condition, bound });
+        }
+        Ok(Some(OpenPath { structure, bounds, conditions, written, parameters }))
+    }
+
+    /// Sorts the branches of each block in which a branch `has_conditions`, so that a saved layout fits every wording of
+    /// the same join. Returns whether there was such a block.
+    pub(super) fn sort_blocks(
+        &mut self,
+        blocks: &mut ReducedBlocks<'_>,
+        has_conditions: fn(&CompiledPath) -> bool,
+        context: &StaticContext<'_>,
+    ) -> Result<bool, XPathError> {
+        let mut is_sorted = false;
+        for block in blocks.reduced.iter_mut().filter(|block| block.nodes.len() > 2 && blocks.query.total.is_none()) {
+            let paths = block.nodes[1..].iter().map(|node| Ok(self.paths.intern(&node.path, context)?.0));
+            let paths = paths.collect::<Result<Vec<PathId>, XPathError>>()?;
+            if paths.iter().any(|path| has_conditions(self.paths.get(*path))) {
+                self.sort_nodes(block, paths);
+                is_sorted = true;
+            }
+        }
+        Ok(is_sorted)
+    }
+
+    /// `paths` are those of the nodes below the root.
+    fn sort_nodes(&self, block: &mut ReducedBlock, paths: Vec<PathId>) {
         let mut keys: Vec<Vec<String>> = vec![Vec::new()];
         for (node, path) in block.nodes[1..].iter().zip(paths) {
             keys.push([&keys[node.parent.map_or(0, usize::from)][..], &[self.paths.full_text(path)]].concat());
@@ -98,53 +262,5 @@ impl Population {
         for position in block.nodes.iter_mut().map(|node| &mut node.parent).chain(&mut block.positions).flatten() {
             *position = moved[position];
         }
-        Ok(true)
-    }
-
-    /// `whole` is the path that the node has without a split.
-    fn choose_split(
-        &mut self,
-        blocks: &ReducedBlocks<'_>,
-        written: PathId,
-        whole: PathId,
-    ) -> (SplitLevel, Option<SplitPath>) {
-        let general = self.split_at(blocks, written, SplitLevel::Thresholds);
-        let structure = general.as_ref().map_or(whole, |split| split.structure);
-        // `cat = 'c3'` is a list of one category, and joins the other lists if there are any. Very many equalities are
-        // cheaper as separate structures.
-        if self.paths.get(structure).has_unindexed_constants()
-            && (1..CHUNK_SIZE).contains(&self.parts.variants.count())
-            && let Some(split) = self.split_at(blocks, written, SplitLevel::Equalities)
-            && split.structure != structure
-            && self.first_structures.contains_key(&split.structure)
-        {
-            return (SplitLevel::Equalities, Some(split));
-        }
-        if general.is_none() || (whole == written && blocks.query.total.is_none()) {
-            return (SplitLevel::Thresholds, general);
-        }
-        // Subscribers to `price * 1.19 > 50` usually agree on the factor, and a threshold is cheaper than a test. So the
-        // first factor stays in its structure, and only subscribers with other factors get a test.
-        let special = self.split_at(blocks, written, SplitLevel::Lists);
-        let path = special.as_ref().map_or(whole, |split| split.structure);
-        if self.first_structures.get(&structure).is_some_and(|first| ![path, structure].contains(first)) {
-            return (SplitLevel::Thresholds, general);
-        }
-        self.first_structures.insert_mut(structure, path);
-        (SplitLevel::Lists, special)
-    }
-
-    fn split_at(&mut self, blocks: &ReducedBlocks<'_>, written: PathId, level: SplitLevel) -> Option<SplitPath> {
-        let total = blocks.query.total.as_ref();
-        // A general `HAVING` is faster on a series without measures, so its first thresholds stay in their path.
-        let is_general = total.is_some_and(|total| total.having.rising_total().is_none());
-        let rules = SplitRules {
-            max_measures: if total.is_some() { MAX_BOUNDS } else { usize::MAX },
-            shares_thresholds: !is_general || level >= SplitLevel::Thresholds,
-            level,
-            // Without keys, the lists of a total are all that keeps unrelated values out of one series.
-            splits_lists: total.is_none_or(|total| !total.keys.is_empty()),
-        };
-        self.paths.split(written, rules, is_general)
     }
 }

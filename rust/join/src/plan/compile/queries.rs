@@ -6,7 +6,7 @@
 //!
 //! Every part that is acquired here is recorded in `PartReferences`, so that it can be released again.
 
-use super::layouts::SplitPaths;
+use super::layouts::SharedPaths;
 use super::reflexive::is_reflexive;
 use crate::collections::persistent::IdList;
 use crate::plan::conditions::{Condition, ConditionInput, Expression, InputSpec};
@@ -19,7 +19,7 @@ use crate::plan::patterns::graph_minor::{ReducedBlock, ReducedNode, reduce};
 use crate::plan::patterns::paths::{PathBounds, PathId, Paths, join_paths};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::query::{
-    PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest,
+    PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest, WrittenPath,
 };
 use crate::plan::totals::having::{Having, aggregated_values};
 use foldhash::fast::FixedState;
@@ -224,6 +224,19 @@ impl<'q> ReducedBlocks<'q> {
         self.query.blocks[number].stream.as_deref().or(self.stream.map(|stream| &**stream))
     }
 
+    pub(super) fn has_general_having(&self) -> bool {
+        self.query.total.as_ref().is_some_and(|total| total.having.rising_total().is_none())
+    }
+
+    /// The nodes whose conditions can be shared, each with the number of its block and its position there. A series
+    /// stores only the measures of the root.
+    pub(super) fn shareable_nodes(&self) -> impl Iterator<Item = ((usize, usize), &ReducedNode)> {
+        let count = if self.query.total.is_some() { 1 } else { usize::MAX };
+        self.reduced.iter().enumerate().flat_map(move |(number, block)| {
+            block.nodes.iter().enumerate().take(count).map(move |(position, node)| ((number, position), node))
+        })
+    }
+
     /// Interns the path of a node, without the thresholds that can become bounds.
     pub(super) fn intern_path(
         &self,
@@ -241,11 +254,12 @@ impl<'q> ReducedBlocks<'q> {
         }
     }
 
-    /// Acquires the source, the pattern nodes and the measure operands of the block with this number. `numbers` has the saved numbers of the subscription's variants, from this block on.
+    /// Acquires the source, the pattern nodes and the measure operands of the block with this number. `saved` has the
+    /// saved numbers of the subscription's layout from this block on, and the numbers that it gets are added to `numbers`.
     pub(super) fn compile_block(
         &self,
         number: usize,
-        (splits, numbers): (&SplitPaths, &mut impl Iterator<Item = u32>),
+        (shared, saved, numbers): (&SharedPaths, &mut impl Iterator<Item = u32>, &mut Vec<u32>),
         parts: &mut Parts,
         paths: &mut Paths,
         context: &StaticContext<'_>,
@@ -257,14 +271,14 @@ impl<'q> ReducedBlocks<'q> {
         // relative path with its bounds, and the absolute path.
         let mut interned: Vec<((PathId, PathBounds), PathId)> = Vec::with_capacity(reduced.nodes.len());
         let mut absolute_paths: Vec<String> = Vec::with_capacity(reduced.nodes.len());
-        let is_split = splits.keys().any(|(block, _)| *block == number);
+        let is_split = shared.has_block(number);
         for (position, node) in reduced.nodes.iter().enumerate() {
             absolute_paths.push(match node.parent {
                 None => node.path.clone(),
                 Some(parent) => join_paths(&absolute_paths[usize::from(parent)], &node.path),
             });
-            let relative = match splits.get(&(number, position)) {
-                Some(split) => (split.structure, split.bounds.clone()),
+            let relative = match shared.structure((number, position)) {
+                Some(structure) => structure,
                 None => self.intern_path(node, paths, context)?,
             };
             // The nodes of a split block have no single absolute path.
@@ -295,12 +309,25 @@ impl<'q> ReducedBlocks<'q> {
             for (number, bound) in (0..).zip(&path_bounds) {
                 bounds.push((parts.acquire_operand(pattern_node, Reading::Measure(number)), *bound));
             }
-            if let Some(split) = splits.get(&(number, pattern_nodes.len())) {
-                references.written_paths.push((pattern_node, split.written));
+            if let Some(open) = shared.open.get(&(number, pattern_nodes.len())) {
+                let acquired = parts.acquire_tests(paths, pattern_node, &open.conditions, saved);
+                let tests = open.parameters.iter().map(|at| parts.variants[acquired.variants[*at]].operand).collect();
+                references.written_paths.push(WrittenPath { pattern_node, path: open.written, tests });
+                references.variants.extend(acquired.variants);
+                bounds.extend(acquired.bounds);
+                numbers.extend(acquired.numbers);
+            }
+            if let Some(split) = shared.split.get(&(number, pattern_nodes.len())) {
+                references.written_paths.push(WrittenPath {
+                    pattern_node,
+                    path: split.written,
+                    tests: SmallVec::new(),
+                });
                 let entry = split.entry_number.map(|number| (number, split.written));
                 for (number, condition) in (path_bounds.len() as u32..).zip(&split.conditions) {
                     let measure = parts.acquire_operand(pattern_node, Reading::Members(number));
-                    let variant = parts.variants.acquire(paths, (measure, *condition), numbers.next(), entry);
+                    let variant = parts.variants.acquire(paths, (measure, *condition), saved.next(), entry);
+                    numbers.push(parts.variants[variant].number);
                     references.variants.push(variant);
                     bounds.push((measure, parts.variants[variant].bound()));
                 }

@@ -9,9 +9,10 @@ use super::queries::{
 };
 use crate::plan::identity::stable_names::reading_name;
 use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
-use crate::plan::parts::{QueryId, Reading, SourceKind};
+use crate::plan::parts::{PatternNodeId, QueryId, Reading, SourceKind};
+use crate::plan::patterns::graph_minor::ReducedBlock;
 use crate::plan::patterns::selectivity::selective_slots;
-use crate::plan::population::Population;
+use crate::plan::population::{Population, Sharing};
 use crate::plan::query::{PartReferences, QueryKey};
 use crate::plan::subscription::BlockLayout;
 use crate::plan::subscription::Registration;
@@ -71,29 +72,51 @@ impl Population {
         texts
     }
 
+    /// Returns the letters outside the string literals of a block's paths. Release 0.6.0 included those of the tests.
+    fn words_of_paths(&self, block: &ReducedBlock, references: &PartReferences) -> String {
+        let structure = |id: &PatternNodeId| &*self.paths.get(self.parts.pattern_nodes[*id].key.path).text;
+        let texts: Vec<&str> = match self.sharing {
+            Sharing::Conditions => references.pattern_nodes.iter().map(structure).collect(),
+            Sharing::Thresholds | Sharing::Structures => block.nodes.iter().map(|node| &*node.path).collect(),
+        };
+        let unquoted = texts.into_iter().flat_map(|text| text.split(['\'', '"']).step_by(2)).flat_map(str::chars);
+        unquoted.filter(|character| character.is_alphabetic()).collect()
+    }
+
     /// Hashes the common structure of a step group's steps. Their partial matches must have the same streams, outputs
     /// and values, which are those that `later_readings` need. The operators and the words of the paths only keep
     /// unrelated chains from sharing a payer.
     ///
-    /// `constants` has the selective constants of each block. A constant that the next block repeats, such as a
-    /// customer, divides the group. Otherwise that block's tuples would meet the partial matches of all customers.
+    /// `words` and `constants` have the words and the selective constants of each block. A constant that the next block
+    /// repeats, such as a customer, divides the group. Otherwise that block's tuples would meet the partial matches of
+    /// all customers.
     fn step_structure(
         &self,
         blocks: &ReducedBlocks<'_>,
-        constants: &[BTreeSet<String>],
+        (words, constants): (&[String], &[BTreeSet<String>]),
         step: usize,
         later_readings: impl Iterator<Item = (NodeAt, Reading)>,
     ) -> StepGroupId {
         let streams: Vec<_> = (0..step + 2).map(|block| blocks.stream(block)).collect();
         let copied = later_readings.filter(|(at, _)| usize::from(at.block) < streams.len());
-        let values: BTreeSet<_> = copied.map(|(at, reading)| (at, reading_name(&self.paths, reading))).collect();
+        let needed = blocks.needed_after(step);
+        // A condition may be a node of its block, so only the order of the needed nodes counts.
+        let renumbered = |at: NodeAt| match self.sharing {
+            Sharing::Conditions if at.node > 0 => {
+                let earlier =
+                    needed.iter().filter(|other| other.block == at.block && (1..at.node).contains(&other.node));
+                NodeAt { node: 1 + earlier.count() as u16, ..at }
+            }
+            _ => at,
+        };
+        let outputs: Vec<NodeAt> = needed.iter().copied().map(renumbered).collect();
+        let values: BTreeSet<_> =
+            copied.map(|(at, reading)| (renumbered(at), reading_name(&self.paths, reading))).collect();
         let kinds: Vec<_> = blocks.query.operators.iter().map(|operator| operator.kind).collect();
-        let nodes = blocks.reduced[..streams.len()].iter().flat_map(|block| &block.nodes);
-        let unquoted = nodes.flat_map(|node| node.path.split(['\'', '"']).step_by(2)).flat_map(str::chars);
-        let words: String = unquoted.filter(|character| character.is_alphabetic()).collect();
+        let words = words[..streams.len()].concat();
         let (earlier, next) = (&constants[..step + 2], &constants[step + 2]);
         let repeated: Vec<&String> = earlier.iter().flat_map(|block| block.intersection(next)).collect();
-        let text = format!("{:?}", (streams, blocks.needed_after(step), values, kinds, words, repeated));
+        let text = format!("{:?}", (streams, outputs, values, kinds, words, repeated));
         StepGroupId::from_le_bytes(Blake2b::<U16>::digest(text).into())
     }
 
@@ -120,17 +143,16 @@ impl Population {
         let readings =
             parsed.total.as_ref().map(|total| total_readings(total, &mut self.paths, &context)).transpose()?;
         let quiet = parsed.quiet.as_ref().map(|quiet| quiet_readings(quiet, &mut self.paths, &context)).transpose()?;
-        let (splits, levels) = self.split_blocks(&mut blocks, layout, &context)?;
-        let mut numbers =
-            if let Some(BlockLayout::Split { numbers, .. }) = layout { &numbers[..] } else { &[] }.iter().copied();
+        let shared = self.share_blocks(&mut blocks, layout, &context)?;
+        let mut saved_numbers = layout.into_iter().flat_map(BlockLayout::numbers).copied();
+        let mut numbers = Vec::new();
         let mut references: Vec<PartReferences> = Vec::new();
         let mut sides = Vec::new();
         for number in 0..parsed.blocks.len() {
             let mut block_references = PartReferences::default();
-            let splits = (&splits, &mut numbers);
             match blocks.compile_block(
                 number,
-                splits,
+                (&shared, &mut saved_numbers, &mut numbers),
                 &mut self.parts,
                 &mut self.paths,
                 &context,
@@ -145,13 +167,12 @@ impl Population {
             }
             references.push(block_references);
         }
-        let numbers = references.iter().flat_map(|block| &block.variants).map(|id| self.parts.variants[*id].number);
-        let layout = match layout {
-            Some(tables @ BlockLayout::Tables(_)) => tables.clone(),
-            _ if splits.is_empty() => BlockLayout::Whole,
-            _ => BlockLayout::Split { levels, numbers: numbers.collect() },
-        };
-        let may_be_grouped = operators.len() > 1 && self.shares_constants;
+        let layout = shared.layout.with_numbers(numbers);
+        let may_be_grouped = operators.len() > 1 && self.sharing != Sharing::Thresholds;
+        let words: Vec<String> = (0..references.len())
+            .filter(|_| may_be_grouped)
+            .map(|number| self.words_of_paths(&blocks.reduced[number], &references[number]))
+            .collect();
         let constants: Vec<BTreeSet<String>> =
             references.iter().filter(|_| may_be_grouped).map(|block| self.selective_constants(block)).collect();
         let mut references = references.into_iter();
@@ -179,7 +200,7 @@ impl Population {
             let keys = quiet.iter().flatten().map(|(key, reading)| (key.at, *reading));
             self.step_structure(
                 &blocks,
-                &constants,
+                (&words, &constants),
                 number,
                 operators[number + 1..].iter().flat_map(PreparedOperator::readings).chain(keys),
             )
@@ -194,7 +215,7 @@ impl Population {
             step_references.pattern_nodes.extend(right_references.pattern_nodes);
             step_references.operands.extend(right_references.operands);
             step_references.variants.extend(right_references.variants);
-            step_references.written_paths.extend(right_references.written_paths);
+            step_references.written_paths = right_references.written_paths;
             let earlier: Vec<&QueryKey> = steps.iter().map(|step| &self.queries[*step].key).collect();
             let mut compiled = compile_pair(
                 operator,

@@ -9,7 +9,6 @@ use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceKin
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::patterns::selectivity::{hash_constant, selective_slots};
 use crate::plan::population::Population;
-use crate::plan::subscription::BlockLayout;
 use crate::plan::subscription::Subscription;
 use crate::plan::variants::inputs::inputs_of;
 use foldhash::fast::FixedState;
@@ -64,10 +63,11 @@ impl Population {
         for (_, variant) in &mut found {
             *variant = hash_of((*variant, hash_of(&subscription.query) % weight));
         }
-        found.extend(self.unselective_quiet_group(subscription).map(|group| (group, self.quiet_variant(subscription))));
         found.sort_unstable();
         found.dedup_by_key(|(group, _)| *group);
-        found
+        // Only the first large group is reported, and the warning about `QUIET` is the most specific.
+        let quiet = self.unselective_quiet_group(subscription).map(|group| (group, self.quiet_variant(subscription)));
+        quiet.into_iter().chain(found).collect()
     }
 
     /// Returns the unselective group of a pair or absence with `QUIET`, whose suppressed results are found for each variant.
@@ -79,7 +79,11 @@ impl Population {
 
     /// Whether a total is added up separately for its block once it may notify.
     pub fn is_added_up_separately(&self, subscription: &Subscription) -> bool {
-        subscription.layout != BlockLayout::Whole && subscription.total.is_some()
+        let last = &self.queries()[subscription.last_step()];
+        let variants = &self.parts().variants;
+        let has_variant =
+            last.references.variants.iter().any(|id| !variants.tests[&variants[*id].operand].is_threshold());
+        subscription.total.is_some() && (has_variant || (last.key.having().is_some() && !last.key.bounds.is_empty()))
     }
 
     /// The number of pattern nodes with a list or a similar condition that has not been split off. Each stores its own copy
@@ -122,15 +126,17 @@ impl Population {
         }
         let ids = subscription.steps.iter().flat_map(|step| &self.queries()[*step].references.variants);
         let linear = ids.map(|id| &self.parts().variants[*id]).filter(|variant| {
-            let (operand, condition) = (&self.parts().operands[variant.operand], self.paths().get(variant.condition));
-            let path = self.paths().get(self.parts().pattern_nodes[operand.pattern_node].key.path);
+            let condition = self.paths().get(variant.condition);
+            if !condition.thresholds.is_empty() || !condition.has_unindexed_constants() {
+                return false;
+            }
             let (query, (.., constants)) = (condition.query(), condition.parts());
             let compares_texts = constants.iter().all(|constant| matches!(constant, Constant::String(_)))
                 && (0..=query.root).all(|id| query.call(id).is_none_or(|function| function == Function::Not));
             if compares_texts && inputs_of(query).is_some() {
                 return false;
             }
-            if path.context_of(operand.reading).is_some_and(|context| context.levels.is_some())
+            if self.test_context(variant.operand).is_some_and(|context| context.levels.is_some())
                 && selective_slots(query, query.root, None).is_empty()
             {
                 return true;

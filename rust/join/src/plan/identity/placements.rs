@@ -1,4 +1,4 @@
-//! The *placement* of a subscription: the numbers of its variants and of its grouped steps.
+//! The *placement* of a subscription: the numbers of its tests, variants and grouped steps.
 //!
 //! If `[cat = ('c3', 'c8')]` was the third list to be registered, stored nodes call it variant 2. A new process may
 //! register the lists in another order. So saved states and the plans of buckets record each placement, and the
@@ -8,7 +8,7 @@ use crate::plan::pairs::step_groups::StepPlace;
 use crate::plan::patterns::split::SplitLevel;
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
-use crate::plan::subscription::{BlockLayout, Subscription, TablePlace};
+use crate::plan::subscription::{BlockLayout, Choice, Subscription, TablePlace};
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 
@@ -16,6 +16,7 @@ use sardonyx_query::syntax::xpath::parser::QueryLimits;
 const TABLE_PLACE_TAG: u8 = 0;
 const STEP_PLACE_TAG: u8 = 1;
 const VARIANTS_TAG: u8 = 2;
+const OPTIONAL_TESTS_TAG: u8 = 3;
 
 /// The default shares only thresholds, as all joins did before release 0.5.0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +36,12 @@ impl Placement {
         writer.bytes.extend(identity);
         match &self.layout {
             BlockLayout::Whole => {}
+            BlockLayout::Open { choices, numbers } => {
+                writer.bytes.push(OPTIONAL_TESTS_TAG);
+                writer.block(&Vec::from_iter(choices.iter().map(|choice| *choice as u8)));
+                writer.length(numbers.len());
+                numbers.iter().for_each(|number| writer.write_u32(*number));
+            }
             BlockLayout::Split { levels, numbers } => {
                 writer.bytes.push(VARIANTS_TAG);
                 writer.block(&Vec::from_iter(levels.iter().map(|level| *level as u8)));
@@ -60,7 +67,8 @@ impl Placement {
             steps.push(StepPlace::read(&mut Reader::new(rest))?);
             bytes = &rest[StepPlace::ENCODED_BYTES..];
         }
-        let end = bytes.iter().position(|byte| matches!(*byte, TABLE_PLACE_TAG | VARIANTS_TAG)).unwrap_or(bytes.len());
+        let is_layout_tag = |byte: &u8| matches!(*byte, TABLE_PLACE_TAG | VARIANTS_TAG | OPTIONAL_TESTS_TAG);
+        let end = bytes.iter().position(is_layout_tag).unwrap_or(bytes.len());
         Ok((Placement { layout: read_layout(&mut Reader::new(&bytes[end..]))?, steps }, &bytes[..end]))
     }
 }
@@ -68,7 +76,14 @@ impl Placement {
 fn read_layout(reader: &mut Reader<'_>) -> Read<BlockLayout> {
     let mut places = Vec::new();
     while !reader.is_empty() {
-        if reader.take(1)?[0] == VARIANTS_TAG {
+        let tag = reader.take(1)?[0];
+        if tag == OPTIONAL_TESTS_TAG {
+            let all = [Choice::Structure, Choice::Threshold, Choice::Variant, Choice::Remainder];
+            let choices = reader.block()?.iter().map(|choice| all.get(usize::from(*choice)).copied());
+            let choices = choices.collect::<Option<_>>().ok_or(Malformed("a condition is shared in an unknown way"))?;
+            return Ok(BlockLayout::Open { choices, numbers: reader.list(Reader::read_u32)? });
+        }
+        if tag == VARIANTS_TAG {
             let all = [SplitLevel::Lists, SplitLevel::Thresholds, SplitLevel::Equalities];
             let levels = reader.block()?.iter().filter_map(|level| all.get(usize::from(*level)).copied()).collect();
             return Ok(BlockLayout::Split { levels, numbers: reader.list(Reader::read_u32)? });
@@ -136,13 +151,14 @@ impl Population {
     /// A subscription without a placement is split as before, but gets new numbers.
     fn compile_again(&self, subscriptions: &[(&Subscription, Option<Placement>)]) -> Population {
         let mut placed = Population::new(QueryLimits::STORED, self.cost_limit());
-        (placed.version, placed.shares_constants) = (self.version, self.shares_constants);
+        placed.version = self.version;
+        placed.sharing = self.sharing;
         placed.separate_steps = self.separate_steps.clone();
         for (known, wanted) in subscriptions {
             let layout = match (wanted, &known.layout) {
                 (Some(wanted), _) => Some(wanted.layout.clone()),
-                (None, BlockLayout::Split { levels, .. }) => {
-                    Some(BlockLayout::Split { levels: levels.clone(), numbers: Vec::new() })
+                (None, layout @ (BlockLayout::Open { .. } | BlockLayout::Split { .. })) => {
+                    Some(layout.clone().with_numbers(Vec::new()))
                 }
                 (None, _) => None,
             };

@@ -38,7 +38,7 @@ fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> StableName {
 pub(crate) fn reading_name(paths: &Paths, reading: Reading) -> String {
     match reading {
         Reading::Text(normal) => format!("{normal:?}"),
-        Reading::Measure(number) | Reading::Members(number) => format!("measure {number}"),
+        Reading::Measure(number) | Reading::Members(number) | Reading::Test(number) => format!("measure {number}"),
         Reading::Verbatim(expression) => format!("whole {}", paths.full_text(expression)),
         // The path of its pattern node contains the arguments.
         Reading::Mention(_) => "mention".to_owned(),

@@ -2,8 +2,7 @@
 //!
 //! Each threshold or test of a block gives the query an integer bound (`measures.rs`). A query is then a point with one
 //! coordinate for its window and one for each bound. Finding the satisfied queries is a dominance search, which a k-d
-//! tree answers without visiting the other queries. Totals have their own index, and use only the fixed-size
-//! `BlockBounds` at the end of this file.
+//! tree answers without visiting the other queries. Totals have their own index (`plan/totals/`).
 
 use super::measures::{Measure, Reach};
 use crate::collections::kd_tree::{Corners, KdNode, KdTree};
@@ -302,17 +301,5 @@ fn descend<T: Copy>(
     1
 }
 
-/// The maximum number of thresholds in which the blocks of totals can differ and still share their series.
-pub(crate) const MAX_BOUNDS: usize = 3;
-/// The bounds or measures of a total's block, in the order of its thresholds.
-pub(crate) type BlockBounds = [i64; MAX_BOUNDS];
-/// The bounds of a block without thresholds. `i64::MIN` also pads the bounds of a block with fewer than the maximum.
-pub(crate) const NO_BOUNDS: BlockBounds = [i64::MIN; MAX_BOUNDS];
-
-pub(crate) fn reaches_bounds(measures: &BlockBounds, bounds: &BlockBounds) -> bool {
-    measures.iter().zip(bounds).all(|(measure, bound)| measure >= bound)
-}
-
-pub(crate) fn min_bounds(a: BlockBounds, b: BlockBounds) -> BlockBounds {
-    std::array::from_fn(|at| a[at].min(b[at]))
-}
+/// The number of thresholds and tests that a series stored for each value, up to release 0.6.0.
+pub(crate) const FORMER_MAX_BOUNDS: usize = 3;

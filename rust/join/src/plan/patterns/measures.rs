@@ -7,12 +7,16 @@
 //! | `total > 50` (`thresholds.rs`) | the rank of 50 | the rank of its total, which admits all bounds up to it |
 //! | `cat = ('c3', 'c8')` (`plan/variants/`) | the number of this list | the numbers of the lists with its category |
 //! | the previous step of a chain (`plan/pairs/step_groups.rs`) | the number of that step | the steps that it satisfies |
+//! | a condition that is left out (`plan/variants/optional.rs`) | [`OMITTED`] | any |
 
 use crate::collections::kd_tree::Corners;
-use crate::collections::number_sets::{NumberSet, SetPool, WORD_BITS, fill};
+use crate::collections::number_sets::{NumberSet, SetPool, WILDCARD, WORD_BITS, fill};
 use crate::collections::point_sets::PointSet;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use smallvec::SmallVec;
+
+/// The bound for a condition that a query has left out. Every measure admits it.
+pub(crate) const OMITTED: i64 = WILDCARD;
 
 /// A union of sets is exact for the numbers below this. Only the tables of release 0.5.0 have other numbers.
 const MAX_UNITED_NUMBER: i64 = 1 << 24;
@@ -25,7 +29,8 @@ pub enum Measure {
 }
 
 impl Measure {
-    pub(crate) const NONE: Measure = Measure::UpTo(i64::MIN);
+    /// Admits only the queries that have left the condition out.
+    pub(crate) const NONE: Measure = Measure::UpTo(OMITTED);
     pub(crate) const ALL: Measure = Measure::UpTo(i64::MAX);
 
     /// Admits the positions of the set bits, among bounds that are not negative. Returns `None` if no bit is set.

@@ -2,6 +2,7 @@
 //! values. Start at `paths.rs`.
 
 pub(crate) mod bounds;
+pub(crate) mod conjuncts;
 pub(crate) mod graph_minor;
 pub(crate) mod measures;
 pub mod paths;

@@ -4,10 +4,10 @@
 //! (`thresholds.rs`): `/order[total > 50]` and `/order[total > 90]` give one path and two different bounds. A path that
 //! keeps its thresholds as ordinary constants is compiled *as written*.
 
-use super::bounds::MAX_BOUNDS;
+use super::bounds::FORMER_MAX_BOUNDS;
 use super::selectivity::selective_slots;
 use super::split::TestContext;
-use super::thresholds::{Threshold, thresholds_of};
+use super::thresholds::{Threshold, thresholds_in_condition, thresholds_of};
 use super::walks::Walk;
 use crate::collections::persistent::{SharedMap, SharedSlab, SharedSymbols};
 use crate::plan::parts::Reading;
@@ -35,6 +35,9 @@ const ANY_THRESHOLD_OF_TOTAL: &str = " (any threshold of a total)";
 
 /// The suffix for a structure (`split.rs`).
 const ANY_VARIANT: &str = " (any variant)";
+/// The suffixes for the condition of a variant, and for a condition whose threshold is a parameter.
+const CONDITION: &str = " (condition)";
+const COMPARISON: &str = " (comparison)";
 /// The suffix for the structure of a pattern table of release 0.5.0, whose text is the table's id.
 const TABLE: &str = " (table)";
 
@@ -45,7 +48,7 @@ pub enum SharedThresholds {
     None,
     /// As in release 0.3.0.
     ExceptTotals,
-    /// Includes the thresholds in the root path of a total, if there are at most [`MAX_BOUNDS`].
+    /// Includes the thresholds in the root path of a total, if there are at most [`FORMER_MAX_BOUNDS`].
     #[default]
     All,
 }
@@ -75,6 +78,10 @@ impl CompiledPath {
 
     pub(crate) fn parts(&self) -> (&[Cell], ExprId, &[Constant]) {
         (&self.cells, self.root, &self.constants)
+    }
+
+    pub(crate) fn has_predicates(&self) -> bool {
+        (0..=self.root).any(|id| self.query().as_step(id).is_some_and(|step| step.predicates != NONE))
     }
 
     /// Whether the path has constants other than thresholds.
@@ -124,6 +131,15 @@ impl CompiledPath {
         let mut constants: Vec<ConstantRef<'_>> = self.constants.iter().map(Constant::as_ref).collect();
         for (threshold, bound) in self.thresholds.iter().zip(bounds) {
             constants[threshold.slot as usize] = ConstantRef::Number(threshold.constant(*bound));
+        }
+        constants
+    }
+
+    /// Returns the constants with which the path selects the nodes for all bounds of its thresholds.
+    pub(crate) fn loosest_constants(&self) -> Vec<Constant> {
+        let mut constants = self.constants.to_vec();
+        for threshold in &self.thresholds {
+            constants[threshold.slot as usize] = Constant::Number(threshold.loosest_constant());
         }
         constants
     }
@@ -232,7 +248,7 @@ impl Paths {
         let parsed = ParsedQuery { builder: parser.builder(), root };
         let mut thresholds =
             if suffix.is_empty() { Vec::new() } else { thresholds_of(parsed.query(), parsed.root, parsed.constants()) };
-        if suffix == ANY_THRESHOLD_OF_TOTAL && thresholds.len() > MAX_BOUNDS {
+        if suffix == ANY_THRESHOLD_OF_TOTAL && thresholds.len() > FORMER_MAX_BOUNDS {
             thresholds.clear();
         }
         let suffix = if thresholds.is_empty() { "" } else { suffix };
@@ -295,7 +311,45 @@ impl Paths {
     pub(super) fn intern_condition(&mut self, builder: &QueryBuilder, root: ExprId) -> PathId {
         let (builder, root) = subexpression(builder, root);
         let languages = languages_of(builder.query(root));
-        self.intern_cells((builder, root), Vec::new(), Box::default(), " (condition)", languages).0
+        self.intern_cells((builder, root), Vec::new(), Box::default(), CONDITION, languages).0
+    }
+
+    /// Interns the structure at `root` for optional tests, and returns the bounds of its thresholds.
+    ///
+    /// Unless it `is_separate`, this is the path of a subscriber who has written only the structure. But the parser
+    /// identifies operands in `xpath3` by their positions in the text, so a structure with such an operand is separate.
+    pub(super) fn intern_open_structure(
+        &mut self,
+        builder: &QueryBuilder,
+        root: ExprId,
+        is_separate: bool,
+    ) -> (PathId, PathBounds) {
+        let (builder, root) = subexpression(builder, root);
+        if is_separate || !languages_of(builder.query(root)).is_empty() {
+            let label = if is_separate { "separate" } else { "" };
+            return self.intern_structure(&builder, root, true, Box::default(), label);
+        }
+        let thresholds = thresholds_of(builder.query(root), root, &builder.constants);
+        let suffix = if thresholds.is_empty() { "" } else { ANY_THRESHOLD };
+        self.intern_cells((builder, root), thresholds, Box::default(), suffix, String::new())
+    }
+
+    /// Like [`Self::intern_condition`], but the thresholds of the condition become parameters.
+    pub(super) fn intern_comparison(&mut self, builder: &QueryBuilder, root: ExprId) -> PathId {
+        let (builder, root) = subexpression(builder, root);
+        let languages = languages_of(builder.query(root));
+        let thresholds = thresholds_in_condition(builder.query(root), &builder.constants);
+        let suffix = if thresholds.is_empty() { CONDITION } else { COMPARISON };
+        self.intern_cells((builder, root), thresholds, Box::default(), suffix, languages).0
+    }
+
+    /// The text of a subexpression with all its constants replaced by zero, which is the same in every population.
+    pub(super) fn text_without_constants(&self, builder: &QueryBuilder, root: ExprId) -> String {
+        let zero = |constant: &Constant| match constant {
+            Constant::Number(_) => ConstantRef::Number(0.0),
+            Constant::String(_) => ConstantRef::String("0"),
+        };
+        query_text(builder.query(root), &Vec::from_iter(builder.constants.iter().map(zero)), &self.symbols, None)
     }
 
     /// Interns the structure of a pattern table, under the name that release 0.5.0 gave it.
@@ -390,7 +444,7 @@ pub(crate) fn join_paths(above: &str, below: &str) -> String {
 }
 
 /// Copies a subexpression with only its own cells and constants.
-fn subexpression(builder: &QueryBuilder, root: ExprId) -> (QueryBuilder, ExprId) {
+pub(super) fn subexpression(builder: &QueryBuilder, root: ExprId) -> (QueryBuilder, ExprId) {
     let QueryBuilder { mut cells, mut constants } = QueryBuilder::default();
     let root = builder.query(root).extract(&mut cells);
     for cell in &mut cells {

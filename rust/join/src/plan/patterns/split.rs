@@ -1,10 +1,11 @@
-//! Splits the path of a pattern node into a *structure* that many subscribers share, and their own *tests*.
+//! Splits a path as releases 0.5.0 and 0.6.0 did, into a *structure* and the *tests* that all its subscribers must have.
 //!
 //! `/order/line[shop = 's1'][price > 50][cat = ('c3', 'c8')]` has the structure `/order/line[shop = 's1'][price > ?]` and
 //! one test, `cat = ('c3', 'c8')`. The equality stays, because a line has one shop and so matches one such structure. The
 //! threshold stays, because its measure is a single number. Any other condition with constants becomes a test.
 //!
-//! Stable names depend on these rules, so a change of the rules changes the stored format.
+//! Only restored subscriptions are split like this, and their stable names depend on these rules. New subscriptions get
+//! optional tests instead (`conjuncts.rs`).
 
 use super::paths::{PathBounds, PathId, Paths};
 use super::selectivity::{selective_slots, slots_below};
@@ -68,7 +69,7 @@ fn conjuncts(query: Query<'_>, id: ExprId) -> Vec<ExprId> {
     }
 }
 
-fn steps_of(query: Query<'_>) -> Option<(PathStart, Vec<Step>)> {
+pub(super) fn steps_of(query: Query<'_>) -> Option<(PathStart, Vec<Step>)> {
     let Expr::Path(start @ (PathStart::Root | PathStart::Context), first) = query.expr(query.root) else { return None };
     Some((start, query.steps(first).collect()))
 }
@@ -79,7 +80,7 @@ pub(crate) fn is_document_element(steps: &[Step]) -> bool {
 }
 
 /// Returns `None` if a selected node does not determine the node of the first `step_count` steps.
-fn context_of(start: PathStart, steps: &[Step], step_count: usize) -> Option<TestContext> {
+pub(super) fn context_of(start: PathStart, steps: &[Step], step_count: usize) -> Option<TestContext> {
     if matches!(start, PathStart::Root) && is_document_element(&steps[..step_count]) {
         return Some(TestContext { step_count, levels: None });
     }
@@ -97,7 +98,7 @@ pub(crate) fn build_path(builder: &mut QueryBuilder, start: PathStart, steps: &[
 }
 
 /// Keeps a number among the operands of `and` from becoming a position.
-fn as_predicate(builder: &mut QueryBuilder, id: ExprId) -> ExprId {
+pub(super) fn as_predicate(builder: &mut QueryBuilder, id: ExprId) -> ExprId {
     if builder.query(id).facts(id).is_positional() { builder.call(Function::Boolean, &[id]) } else { id }
 }
 

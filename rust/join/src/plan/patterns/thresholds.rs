@@ -94,7 +94,17 @@ fn start_above(query: Query<'_>, path: ExprId, document: &Document, node: NodeRe
 ///
 /// Stable names depend on the result, so recognising more thresholds would change the stored format.
 pub(crate) fn thresholds_of(query: Query<'_>, path: ExprId, constants: &[Constant]) -> Vec<Threshold> {
-    let mut thresholds = comparisons_of(query, path);
+    with_shared_numbers(comparisons_of(query, path), constants)
+}
+
+/// Returns the thresholds of a condition, which are measured at its context node.
+pub(crate) fn thresholds_in_condition(condition: Query<'_>, constants: &[Constant]) -> Vec<Threshold> {
+    let mut thresholds = Vec::new();
+    collect_thresholds(condition, condition.root, false, &[], &mut thresholds);
+    with_shared_numbers(thresholds, constants)
+}
+
+fn with_shared_numbers(mut thresholds: Vec<Threshold>, constants: &[Constant]) -> Vec<Threshold> {
     // `-0` would get the bound of `0`, but earlier releases have stored the two under different names and keys.
     thresholds
         .retain(|threshold| threshold.number(constants).is_some_and(|number| number.to_bits() != (-0.0_f64).to_bits()));
@@ -256,6 +266,16 @@ impl Threshold {
         let bound = if self.is_negated { !(bound - 1) } else { bound };
         let number = number_of_rank(bound - i64::from(self.is_strict));
         (if self.is_upper_limit { -number } else { number }) + 0.0
+    }
+
+    /// The constant with which the path selects all nodes that reach any bound.
+    pub(crate) fn loosest_constant(&self) -> f64 {
+        if self.is_upper_limit == self.is_negated { f64::NEG_INFINITY } else { f64::INFINITY }
+    }
+
+    /// Whether the measure alone tells if a condition holds, because it is only this comparison and cannot fail.
+    pub(crate) fn decides(&self, condition: Query<'_>) -> bool {
+        self.rules == ComparisonRules::XPath1 && self.comparison == condition.root
     }
 
     /// Returns the measure of a selected node, which is the maximum over all values that the comparison sees. Subtracts

@@ -280,6 +280,7 @@ impl Population {
             ref_count: 1,
         };
         query.quiet_place = self.enter_quiet_class(&query);
+        self.parts.count_conditions(&query, true);
         let outdated = [self.parts.loosen(&query), self.request_doubt_filters(&query)].concat();
         self.replace_filters(&outdated);
         let id = self.queries.insert(query);
@@ -415,6 +416,7 @@ impl Population {
         self.leave_quiet_class(&query);
         self.count_reader(id, key, false);
         self.count_streams(key, false);
+        self.parts.count_conditions(&query, false);
         self.nodes_to_tighten.extend(self.parts.loosened_by(&query));
         if let Some(group) = key.step_group {
             self.parts.sources[group].grouped_steps.remove_mut(&query.step_number);

@@ -5,13 +5,14 @@
 //! with any other, *general* `HAVING` store several columns, and must have the same block or share a structure.
 
 use super::amount::Amount;
+use super::block_bounds::BlockBounds;
 use super::having::Columns;
 use super::having_index::{HavingEntry, HavingIndex};
 use super::rising_index::{RisingIndex, TotalCondition};
 use crate::collections::persistent::{IdList, SharedMap, add_sorted, remove_sorted};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::{OperandId, QueryId, SourceId};
-use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS};
+use crate::plan::patterns::measures::OMITTED;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, Total, TotalTest};
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -81,13 +82,13 @@ pub(crate) struct Grouping {
 
 impl Grouping {
     fn update_entry_index(&mut self, entry: HavingEntry, is_added: bool) {
-        let bounds = entry.condition.bounds;
+        let bounds = entry.condition.bounds.clone();
         if let Some(index) = self.entry_indexes.get_mut(&bounds) {
             index.update(entry, is_added);
             if index.is_empty() {
                 self.entry_indexes.remove_mut(&bounds);
             }
-        } else if is_added && bounds != NO_BOUNDS {
+        } else if is_added && !bounds.is_empty() {
             self.entry_indexes.insert_mut(bounds, HavingIndex::new(vec![entry]));
         }
     }
@@ -104,9 +105,9 @@ impl Grouping {
         if self.having_index.is_some() { window.saturating_mul(2) } else { window }
     }
 
-    /// Whether the block of the totals has thresholds.
+    /// Whether the block of any total has thresholds or tests. Only for rising totals can that change.
     pub(crate) fn has_bounds(&self) -> bool {
-        self.thresholds.base.root().bounds.1 != NO_BOUNDS
+        !self.thresholds.strictest().is_empty()
     }
 
     pub(crate) fn stable_name(&self, population: &Population) -> StableName {
@@ -121,13 +122,14 @@ impl Grouping {
 }
 
 pub(crate) fn block_bounds(population: &Population, query: &Query) -> BlockBounds {
-    let mut bounds = NO_BOUNDS;
+    let mut bounds: SmallVec<[i64; 8]> = SmallVec::new();
     for bound in &query.key.bounds {
         if let Some(number) = population.parts().operands[bound.dimension.operand].reading.measure_number() {
+            bounds.resize(bounds.len().max(number as usize + 1), OMITTED);
             bounds[number as usize] = bound.min;
         }
     }
-    bounds
+    BlockBounds::new(&bounds)
 }
 
 fn total_condition(population: &Population, query: &Query, total: &Total, since: u64) -> TotalCondition {
@@ -178,13 +180,13 @@ impl Groupings {
         queries.dedup();
         let (list, stream_set) =
             (self.0.entry(key.newest_operand()).or_default(), population.queries()[queries[0]].stream_set);
-        let entries = || conditions.iter().filter_map(|entry| tree_entry(population, *entry));
+        let entries = || conditions.iter().filter_map(|entry| tree_entry(population, entry.clone()));
         let havings = key.columns.is_some().then(|| HavingIndex::new(entries().collect()));
-        let mut bounded: Vec<HavingEntry> = entries().filter(|entry| entry.condition.bounds != NO_BOUNDS).collect();
-        bounded.sort_by_key(|entry| entry.condition.bounds);
+        let mut bounded: Vec<HavingEntry> = entries().filter(|entry| !entry.condition.bounds.is_empty()).collect();
+        bounded.sort_by(|a, b| a.condition.bounds.cmp(&b.condition.bounds));
         let mut entry_indexes = SharedMap::default();
         for same in bounded.chunk_by(|a, b| a.condition.bounds == b.condition.bounds) {
-            entry_indexes.insert_mut(same[0].condition.bounds, HavingIndex::new(same.to_vec()));
+            entry_indexes.insert_mut(same[0].condition.bounds.clone(), HavingIndex::new(same.to_vec()));
         }
         list.push(Arc::new(Grouping {
             key,
@@ -212,7 +214,7 @@ impl Groupings {
         let list_query = if query.live_versions().next().is_some() { add_sorted } else { remove_sorted };
         list_query(&mut grouping.queries, id);
         if !grouping.queries.is_empty() {
-            if let Some((tree, entry)) = grouping.having_index.as_mut().zip(tree_entry(population, entry)) {
+            if let Some((tree, entry)) = grouping.having_index.as_mut().zip(tree_entry(population, entry.clone())) {
                 tree.update(entry.clone(), is_added);
                 grouping.update_entry_index(entry, is_added);
             }

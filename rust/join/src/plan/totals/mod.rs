@@ -2,6 +2,7 @@
 //! at `groupings.rs`.
 
 pub(crate) mod amount;
+pub(crate) mod block_bounds;
 pub(crate) mod groupings;
 pub(crate) mod having;
 pub(crate) mod having_index;

@@ -7,13 +7,13 @@
 //! Evaluated like a general `HAVING`, 10,000 limits on the turnover of an account cost about 25 times as much.
 
 use super::amount::Amount;
+use super::block_bounds::BlockBounds;
 use crate::plan::parts::QueryId;
-use crate::plan::patterns::bounds::{BlockBounds, MAX_BOUNDS, min_bounds};
 use std::ops::Range;
 use std::sync::Arc;
 
 /// What the subscriptions of one query and version ask of a series. Equal conditions always have the same answers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TotalCondition {
     /// In microseconds. `i64::MAX` means unlimited.
     pub(crate) window: i64,
@@ -64,7 +64,7 @@ impl MergeSortTree {
         let ranked = conditions
             .iter()
             .zip(0..)
-            .map(|((condition, _), rank)| ((condition.window, condition.since, condition.bounds), rank));
+            .map(|((condition, _), rank)| ((condition.window, condition.since, condition.bounds.clone()), rank));
         let mut ranked: Vec<_> = ranked.collect();
         ranked.sort_unstable();
         let mut leaves: Vec<LeafConditions<'_>> = ranked.chunk_by(|a, b| a.0 == b.0).collect();
@@ -77,22 +77,24 @@ impl MergeSortTree {
     /// split by each bound that varies, and by the window.
     fn build(&mut self, leaves: &mut [LeafConditions<'_>], depth: usize) -> usize {
         let node = if let [leaf] = leaves {
-            let (((window, since, bounds), _), start) = (leaf[0], self.ranks.len());
+            let ((window, since, bounds), _) = leaf[0].clone();
+            let start = self.ranks.len();
             self.ranks.extend(leaf.iter().map(|(_, rank)| *rank));
             let ranks = start..self.ranks.len();
             MergeSortNode {
                 windows: (window, window),
                 since: (since, since),
-                bounds: (bounds, bounds),
+                bounds: (bounds.clone(), bounds),
                 ranks,
                 children: None,
             }
         } else {
-            let bound = |leaf: LeafConditions<'_>, axis: usize| leaf[0].0.2[axis];
+            let bound = |leaf: LeafConditions<'_>, axis: usize| leaf[0].0.2.get(axis);
             let varies = |axis: &usize| leaves.iter().any(|leaf| bound(leaf, *axis) != bound(leaves[0], *axis));
-            let axes: Vec<usize> = (0..MAX_BOUNDS).filter(varies).collect();
+            let width = leaves.iter().map(|leaf| leaf[0].0.2.as_slice().len()).fold(0, usize::max);
+            let axes: Vec<usize> = (0..width).filter(varies).collect();
             let axis = axes.get(depth % (axes.len() + 1));
-            leaves.sort_unstable_by_key(|leaf| (axis.map(|axis| bound(leaf, *axis)), leaf[0].0));
+            leaves.sort_unstable_by_key(|leaf| (axis.map(|axis| bound(leaf, *axis)), &leaf[0].0));
             let (low, high) = leaves.split_at_mut(leaves.len() / 2);
             let children = [self.build(low, depth + 1), self.build(high, depth + 1)];
             let ([low, high], start) = (children.map(|child| &self.nodes[child]), self.ranks.len());
@@ -100,11 +102,10 @@ impl MergeSortTree {
             self.ranks.extend_from_within(high.ranks.clone());
             // The stable sort merges two sorted runs in linear time.
             self.ranks[start..].sort();
-            let strictest = std::array::from_fn(|at| low.bounds.1[at].max(high.bounds.1[at]));
             MergeSortNode {
                 windows: (low.windows.0.min(high.windows.0), low.windows.1.max(high.windows.1)),
                 since: (low.since.0.min(high.since.0), low.since.1.max(high.since.1)),
-                bounds: (min_bounds(low.bounds.0, high.bounds.0), strictest),
+                bounds: (low.bounds.0.loosest(&high.bounds.0), low.bounds.1.strictest(&high.bounds.1)),
                 ranks: start..self.ranks.len(),
                 children: Some(children),
             }
@@ -149,6 +150,8 @@ pub(crate) struct RisingIndex {
     pub(crate) added: Option<Arc<MergeSortTree>>,
     longest_window: i64,
     since: u64,
+    /// Encloses the bounds of all conditions: the loosest and the strictest.
+    bounds: (BlockBounds, BlockBounds),
 }
 
 impl RisingIndex {
@@ -156,7 +159,8 @@ impl RisingIndex {
     pub(super) fn new(conditions: Vec<(TotalCondition, QueryId)>) -> RisingIndex {
         let base = Arc::new(MergeSortTree::new(conditions));
         let (longest_window, since) = (base.root().windows.1, base.root().since.0);
-        RisingIndex { base, removed: Vec::new(), added: None, longest_window, since }
+        let bounds = base.root().bounds.clone();
+        RisingIndex { base, removed: Vec::new(), added: None, longest_window, since, bounds }
     }
 
     /// Adds a condition, or removes a condition that is not the last.
@@ -175,7 +179,7 @@ impl RisingIndex {
         }
         if (added.len() + self.removed.len()).pow(2) > 4 * conditions.len() {
             let kept = conditions.iter().zip(0..).filter(|(_, rank)| self.removed.binary_search(rank).is_err());
-            *self = RisingIndex::new(kept.map(|(kept_entry, _)| *kept_entry).chain(added).collect());
+            *self = RisingIndex::new(kept.map(|(kept_entry, _)| kept_entry.clone()).chain(added).collect());
             return;
         }
         self.added = (!added.is_empty()).then(|| Arc::new(MergeSortTree::new(added)));
@@ -184,6 +188,9 @@ impl RisingIndex {
         self.base.minimise(self.base.root(), |node| !node.windows.1, &self.removed, &mut window);
         self.base.minimise(self.base.root(), |node| node.since.0, &self.removed, &mut since);
         (self.longest_window, self.since) = (!window, since);
+        let (loosest, strictest) = &self.base.root().bounds;
+        let added = root.map_or(&self.base.root().bounds, |root| &root.bounds);
+        self.bounds = (loosest.loosest(&added.0), strictest.strictest(&added.1));
     }
 
     pub(crate) fn longest_window(&self) -> i64 {
@@ -191,8 +198,13 @@ impl RisingIndex {
     }
 
     /// Bounds that are at most as strict as those of any condition.
-    pub(crate) fn loosest(&self) -> BlockBounds {
-        self.added.iter().map(|added| added.root().bounds.0).fold(self.base.root().bounds.0, min_bounds)
+    pub(crate) fn loosest(&self) -> &BlockBounds {
+        &self.bounds.0
+    }
+
+    /// Bounds that are at least as strict as those of any condition.
+    pub(crate) fn strictest(&self) -> &BlockBounds {
+        &self.bounds.1
     }
 
     /// The version of the oldest subscription.

@@ -41,12 +41,12 @@ impl Population {
         for node in std::iter::successors(nodes.get(operand.pattern_node), |node| nodes.get(node.key.parent?)) {
             let path = self.paths.get(node.key.path);
             let Expr::Path(_, first) = path.query().expr(path.query().root) else { continue };
-            let context = path.context_of(operand.reading).filter(|_| steps.is_empty());
+            let context = self.test_context(variant.operand).filter(|_| steps.is_empty());
             let own = path.query().steps(first).take(context.map_or(usize::MAX, |context| context.step_count));
             steps.splice(..0, own.map(|step| Step { predicates: NONE, ..step }));
         }
         let (condition, last) = (self.paths.get(variant.condition), steps.len() - 1);
-        let mut builder = condition.builder();
+        let mut builder = QueryBuilder { constants: condition.loosest_constants(), ..condition.builder() };
         steps[last].predicates = builder.list(&[condition.query().root]);
         build_path(&mut builder, PathStart::Root, &steps);
         builder

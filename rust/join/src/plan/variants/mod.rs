@@ -12,18 +12,21 @@
 //! bound of a query is the number of its variant, so operators treat a test like a threshold (`patterns/measures.rs`).
 //!
 //! A number may be reused, since its new subscriptions are too new to see the stored nodes. `index.rs` finds the variants
-//! that hold at a node, and `inputs.rs` finds the values on which that answer depends.
+//! that hold at a node, and `inputs.rs` finds the values on which that answer depends. `optional.rs` gives a pattern
+//! node the tests that its subscribers need.
 
 pub(crate) mod index;
 pub(crate) mod inputs;
+pub(crate) mod optional;
 
 use super::parts::{OperandId, PatternNodeId};
 use super::patterns::measures::Measure;
 use super::patterns::paths::{PathId, Paths};
 use crate::collections::number_sets::{NumberSet, is_set};
-use crate::collections::persistent::{SharedMap, SharedSlab};
+use crate::collections::persistent::{Durations, SharedMap, SharedSlab};
 use index::{CHUNK_SIZE, Chunk};
 use inputs::TestInputs;
+use optional::TestKey;
 use std::sync::Arc;
 
 /// A variant can exceed the budget and have a doubt filter, just like a pattern node. So its id is that of a pattern
@@ -62,9 +65,19 @@ pub(crate) struct Test {
     first_free: u32,
     /// The sorted entry numbers of a pattern table, each with the number of its variant.
     pub(crate) entries: Vec<(i64, u32)>,
+    /// Set for an optional test.
+    pub(crate) key: Option<TestKey>,
+    /// For a threshold, the bitwise complements of the bounds of its queries.
+    complemented_bounds: Durations,
+    /// For a threshold, its only variant and the smallest bound of any query.
+    pub(crate) threshold: Option<(VariantId, i64)>,
 }
 
 impl Test {
+    pub(crate) fn is_threshold(&self) -> bool {
+        self.key.as_ref().is_some_and(|key| key.comparison.is_some())
+    }
+
     /// Returns the measure of a node at which the variants with these bits hold, or `None` if there are none.
     pub(crate) fn measure(&self, words: &[u64]) -> Option<Measure> {
         if self.entries.is_empty() {
@@ -134,6 +147,14 @@ impl Variants {
             test.entries.insert(test.entries.partition_point(|(other, _)| *other < entry), (entry, number));
         }
         id
+    }
+
+    /// Adds or removes the bound of a query, if the test under `operand` is a threshold.
+    fn count_threshold(&mut self, operand: OperandId, bound: i64, is_added: bool) {
+        if let Some(test) = self.tests.get_mut(&operand).filter(|test| test.is_threshold()) {
+            test.complemented_bounds.update(!bound, is_added);
+            test.threshold = test.variant(0).zip(test.complemented_bounds.longest().map(|complement| !complement));
+        }
     }
 
     /// Undoes [`Self::acquire`]. Returns the variant if it has lost its last query.

@@ -75,7 +75,9 @@ impl State {
                 let key = if count < MAX_PRECISE_LOSSES / 2 { doubt.key_hash() } else { ANY };
                 let bounds =
                     if count < MAX_PRECISE_LOSSES / 4 && !doubt.measures.is_empty() { exact_bounds } else { ANY };
-                let block = doubt.block_hash.wrapping_sub(if count < MAX_PRECISE_LOSSES / 3 { ANY } else { variants });
+                let structure =
+                    doubt.block_hash.wrapping_sub(variants).wrapping_add(population.any_variant_hash(&query.key));
+                let block = if count < MAX_PRECISE_LOSSES / 3 { doubt.block_hash } else { structure };
                 subjects.insert(doubt_subject(block, key, bounds));
                 error.get_or_insert(&doubt.error);
             }
@@ -113,6 +115,7 @@ impl State {
         let structure = structure_hash(pattern_nodes.iter().chain(operands));
         let block = structure
             .wrapping_add(population.variants_hash(&population.queries()[population.query_ids[query]], &mut names));
+        let structure = structure.wrapping_add(population.any_variant_hash(query));
         let values = operands.iter().zip(key).map(|(operand, value)| value_subject(operand, self.values.key(*value)));
         let key = values.fold(ANY, u64::wrapping_add);
         let bounds = bounds_hash(query.bounds_of(false), &mut names);

@@ -7,9 +7,10 @@
 
 use super::possible_losses::{MAX_PRECISE_LOSSES, PossibleLoss, stream_subject, value_subject};
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::patterns::bounds::BlockBounds;
+use crate::plan::patterns::bounds::FORMER_MAX_BOUNDS;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::{last_stream, streams_of};
+use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::block_bounds;
 use crate::state::State;
 use crate::state::results::query_result::{QueryResult, Uncertainty};
@@ -37,8 +38,9 @@ pub(crate) fn document_carrier(stream: &str, id: &str) -> u64 {
 
 /// The carrier for one verbatim key of the totals that have this series, and these bounds in their block.
 pub(crate) fn total_carrier(series: &StableName, key: &str, bounds: &BlockBounds) -> u64 {
-    bounds
-        .iter()
+    // Saved states contain this hash, and earlier releases padded the bounds.
+    (0..bounds.as_slice().len().max(FORMER_MAX_BOUNDS))
+        .map(|number| bounds.get(number))
         .fold(value_subject(series, key.as_bytes()), |hash, bound| xxh3_64_with_seed(&bound.to_le_bytes(), hash))
 }
 

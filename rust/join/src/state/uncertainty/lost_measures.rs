@@ -131,7 +131,7 @@ impl LostMeasures {
 impl State {
     /// Returns the subject under which to record the loss of a value at one binding of a witness.
     ///
-    /// Only the measures of that binding and of its ancestors count. Outside split paths they count only
+    /// Only the measures of that binding and of its ancestors count. At a node without tests they count only
     /// `with_thresholds`, because each distinct number needs a record of its own.
     pub(super) fn derive_subject(
         &mut self,
@@ -144,7 +144,9 @@ impl State {
         let (mut measures, mut encoded) = (Vec::new(), Writer::default());
         for at in std::iter::successors(Some(binding), |at| (*at > 0).then(|| witness.bindings[*at as usize].parent)) {
             let id = witness.bindings[at as usize].pattern_node;
-            let node = population.parts().pattern_nodes.get(id).filter(|_| with_thresholds || population.is_split(id));
+            let node = population.parts().pattern_nodes.get(id);
+            let node =
+                node.filter(|node| with_thresholds || !node.test_operands().is_empty() || population.is_split(id));
             for operand in node.iter().flat_map(|node| node.operands.iter().copied()) {
                 let position =
                     witness.values.binary_search_by_key(&(operand, at), |value| (value.operand, value.binding));

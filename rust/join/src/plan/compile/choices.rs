@@ -1,0 +1,147 @@
+//! Chooses for each conjunct of a path whether it stays in the structure, or which kind of test decides it.
+//!
+//! Every choice gives the same answers. A conjunct normally becomes a test, so that all subscribers of a skeleton share
+//! its nodes. The exception is an equality that every subscriber has, such as `customer = 'c7'`. A node has only one
+//! customer, so it is still stored once, and the nodes of different customers never meet in a join.
+
+use crate::collections::persistent::SharedMap;
+use crate::plan::patterns::conjuncts::{Conjunct, Constants, DividedPath, Field};
+use crate::plan::patterns::paths::{PathId, Paths};
+use crate::plan::subscription::Choice;
+use crate::plan::variants::optional::TestKey;
+use std::collections::BTreeMap;
+
+/// Each test adds a value to every stored node. Beyond this number, further thresholds stay in the structure, and all
+/// other conditions share one test.
+const MAX_TESTS: usize = 32;
+/// An optional equality is tested for this many distinct values. Further values stay in the structure, since the
+/// subscribers of rare values should not search each other's nodes.
+const MAX_TESTED_VALUES: usize = 256;
+/// The thresholds of one field that may differ in an equality, as in `reading[@unit = 'kW'] > 50`.
+const MAX_SELECTED_THRESHOLDS: usize = 8;
+
+/// What the subscribers of one skeleton have asked for so far.
+///
+/// Removing a subscription does not change the history, which is only a guide for later choices. Restoring a state
+/// builds it again from the saved choices.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SkeletonHistory {
+    /// The fields in which every subscriber has kept an equality. `None` before the first subscriber.
+    required_fields: Option<Vec<Field>>,
+    tests: Vec<TestKey>,
+    /// The equalities that have become tests, and their number for each field.
+    tested_values: SharedMap<PathId, ()>,
+    value_counts: BTreeMap<Field, usize>,
+}
+
+/// Returns the key of the test for a conjunct, or `None` if it stays in the structure.
+pub(super) fn test_key(paths: &mut Paths, path: &DividedPath, position: usize, choice: Choice) -> Option<TestKey> {
+    let field = path.conjuncts[position].field.clone();
+    match choice {
+        Choice::Structure => None,
+        Choice::Threshold => Some(TestKey { field, comparison: Some(path.intern_comparison(paths, position)) }),
+        Choice::Variant => Some(TestKey { field, comparison: None }),
+        Choice::Remainder => Some(TestKey { field: Field { names: Default::default(), ..field }, comparison: None }),
+    }
+}
+
+/// Whether a conjunct is the only equality on its field. Otherwise the field is a repeated element, and a node may match
+/// many structures.
+fn is_sole_equality(path: &DividedPath, conjunct: &Conjunct) -> bool {
+    let is_equality = |other: &&Conjunct| other.constants == Constants::Equalities && other.field == conjunct.field;
+    conjunct.constants == Constants::Equalities && path.conjuncts.iter().filter(is_equality).count() == 1
+}
+
+impl SkeletonHistory {
+    /// Whether a subscriber without any condition would change nothing.
+    pub(super) fn requires_nothing(&self) -> bool {
+        self.required_fields.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    pub(super) fn add_unconditional(&mut self) {
+        self.required_fields = Some(Vec::new());
+    }
+
+    /// Records a path, and returns the choice for each conjunct. The `saved` choices of a restored subscription prevail.
+    pub(super) fn add(
+        &mut self,
+        paths: &mut Paths,
+        path: &DividedPath,
+        saved: &mut impl Iterator<Item = Choice>,
+    ) -> Vec<Choice> {
+        let mut choices = Vec::new();
+        let mut kept_fields = Vec::new();
+        for (position, conjunct) in path.conjuncts.iter().enumerate() {
+            let choice = saved.next().unwrap_or_else(|| self.choose(paths, path, position));
+            match test_key(paths, path, position, choice) {
+                Some(key) => self.add_test(paths, path, position, key),
+                None => kept_fields.extend(is_sole_equality(path, conjunct).then(|| conjunct.field.clone())),
+            }
+            choices.push(choice);
+        }
+        kept_fields.retain(|field| self.is_required(field));
+        self.required_fields = Some(kept_fields);
+        choices
+    }
+
+    fn add_test(&mut self, paths: &mut Paths, path: &DividedPath, position: usize, key: TestKey) {
+        let conjunct = &path.conjuncts[position];
+        if conjunct.constants == Constants::Equalities {
+            let value = path.intern_comparison(paths, position);
+            if !self.tested_values.contains_key(&value) {
+                self.tested_values.insert_mut(value, ());
+                *self.value_counts.entry(conjunct.field.clone()).or_default() += 1;
+            }
+        }
+        if !self.tests.contains(&key) {
+            self.tests.push(key);
+        }
+    }
+
+    /// The positions of the equalities that would stay in the structure because every subscriber has them.
+    pub(super) fn required_equalities(&self, path: &DividedPath) -> Vec<usize> {
+        let is_required = |conjunct: &Conjunct| is_sole_equality(path, conjunct) && self.is_required(&conjunct.field);
+        (0..path.conjuncts.len()).filter(|position| is_required(&path.conjuncts[*position])).collect()
+    }
+
+    fn is_required(&self, field: &Field) -> bool {
+        self.required_fields.as_ref().is_none_or(|fields| fields.contains(field))
+    }
+
+    fn choose(&self, paths: &mut Paths, path: &DividedPath, position: usize) -> Choice {
+        let conjunct = &path.conjuncts[position];
+        if is_sole_equality(path, conjunct) && self.is_required(&conjunct.field) {
+            return Choice::Structure;
+        }
+        if conjunct.constants == Constants::Equalities
+            && self.value_counts.get(&conjunct.field).is_some_and(|count| *count >= MAX_TESTED_VALUES)
+            && !self.tested_values.contains_key(&path.intern_comparison(paths, position))
+        {
+            return Choice::Structure;
+        }
+        let mut has_test =
+            |choice| test_key(paths, path, position, choice).is_some_and(|key| self.tests.contains(&key));
+        if conjunct.bound.is_some() && has_test(Choice::Threshold) {
+            return Choice::Threshold;
+        }
+        let has_room = self.tests.len() < MAX_TESTS;
+        let has_variants = has_test(Choice::Variant);
+        if conjunct.bound.is_some() && self.suits_threshold(paths, conjunct) {
+            return if has_room { Choice::Threshold } else { Choice::Structure };
+        }
+        if has_room || has_variants { Choice::Variant } else { Choice::Remainder }
+    }
+
+    /// Whether a new comparison deserves a test of its own, which serves only subscribers who agree on its other constants.
+    fn suits_threshold(&self, paths: &Paths, conjunct: &Conjunct) -> bool {
+        let comparisons = self.tests.iter().filter(|key| key.field == conjunct.field).filter_map(|key| key.comparison);
+        let with_constants = comparisons.filter(|id| paths.get(*id).has_unindexed_constants()).count();
+        match conjunct.constants {
+            Constants::None => true,
+            Constants::Equalities => with_constants < MAX_SELECTED_THRESHOLDS,
+            // Subscribers to `price * 1.19 > 50` usually agree on the factor, and a threshold is cheaper than a variant.
+            Constants::Other => with_constants == 0,
+            Constants::Alternatives => false,
+        }
+    }
+}

@@ -1,0 +1,136 @@
+"""Subscribers who choose different conditions share the stored nodes, and do not pay for each other's conditions."""
+
+from collections.abc import Iterable
+from datetime import timedelta
+from itertools import combinations
+from random import Random
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, Limits
+from tests.joins.sharing import SETTINGS
+from tests.support.generators.composed.documents import NOW
+
+CONDITIONS = ["[team = ('a', 'b')]", "[kind = 'bug']", "[urgent]", "[value > 5]", "[age < 50]"]
+BLOCKS = ["".join(chosen) for count in range(6) for chosen in combinations(CONDITIONS, count)]
+FIELDS = "<team>a</team><kind>bug</kind><urgent/><value>9</value><age>1</age>"
+END = NOW + timedelta(days=1)
+
+
+def broker_of(queries: Iterable[str], settings: BrokerSettings = SETTINGS) -> Broker:
+    broker = Broker(settings)
+    assert not broker.register_many((str(number), query, "xscl") for number, query in enumerate(queries)).refused
+    return broker
+
+
+def document(second: int, name: str, content: str = FIELDS) -> Document:
+    payload = f"<{name}><id>1</id>{content}</{name}>"
+    return Document(f"{name} {second}", payload, timestamp=NOW + timedelta(seconds=second))
+
+
+def notified(broker: Broker, *documents: Document) -> list[int]:
+    reports = [broker.publish_many(documents), broker.advance(END)]
+    return sorted(int(item.subscription_id) for report in reports for item in report)
+
+
+@pytest.mark.parametrize(
+    ("rule", "counter"),
+    [
+        ("/ticket#[id->a] FOLLOWED BY{a = b, 1 h} /reply[id->b]", "join_state_units"),
+        ("/ticket#[id->a] NOT FOLLOWED BY{a = b, 1 h} /reply[id->b]", "join_deadlines"),
+        ("/call[id->a] NOT PRECEDED BY{a = b, 1 h} /ticket#[id->b]", "join_state_units"),
+        ("/ticket#[id->a] GROUP{a, 1 h} HAVING count() > 9", "join_state_series"),
+        ("/ticket# GROUP{1 h} HAVING count() > 9", "join_state_series"),
+    ],
+    ids=["pair", "absence", "reply", "total", "total without a key"],
+)
+def test_a_node_is_stored_once_for_all_choices_in_any_order(rule: str, counter: str) -> None:
+    backwards = ["".join(reversed(chosen)) for chosen in combinations(CONDITIONS, 3)]
+    broker = broker_of(rule.replace("#", block) for block in BLOCKS + backwards)
+    broker.publish(document(0, "ticket"))
+    assert broker.stats()[counter] == 1
+
+
+def test_the_partial_matches_of_chains_do_not_grow_with_the_choices() -> None:
+    rule = "/ticket#[id->a] FOLLOWED BY{a = b, 1 h} /note[id->b] FOLLOWED BY{b = c, 1 h} /reply[id->c]"
+    few, many = (broker_of(rule.replace("#", block) for block in blocks) for blocks in (BLOCKS[:6], BLOCKS))
+    for broker, count in ((few, 6), (many, len(BLOCKS))):
+        report = broker.publish_many([document(0, "ticket"), document(1, "note"), document(2, "reply")])
+        assert len(report.notifications) == count
+    assert few.stats()["join_state_units"] == many.stats()["join_state_units"]
+
+
+def test_a_node_that_no_combination_of_conditions_accepts_is_not_read() -> None:
+    blocks = ["[value > 5][age < 50]", "[value > 7][urgent]"]
+    broker = broker_of(f"/ticket{block}[id->a] FOLLOWED BY{{a = b, 1 h}} /reply[id->b]" for block in blocks)
+    broker.publish(document(600, "ticket"))
+    unwanted = document(0, "ticket", "<value>5</value><age>1</age><urgent/>")
+    assert not broker.publish_many([unwanted]).dead_letters
+    assert [letter.kind for letter in broker.publish_many([document(1, "ticket")]).dead_letters] == ["late_document"]
+
+
+def test_a_total_keeps_its_values_while_subscribers_with_conditions_come_and_go() -> None:
+    rule = "/ticket# GROUP{1 h} HAVING count() >= LIMIT"
+    queries = {"0": rule.replace("#", "").replace("LIMIT", "4")}
+    broker = broker_of(queries.values())
+    for second, block in enumerate(["", "[value > 5]", "", "[team = ('a', 'c')][age < 9]"]):
+        if block:
+            queries["1"] = rule.replace("#", block).replace("LIMIT", "2" if "value" in block else "1")
+            broker.register("1", queries["1"], language="xscl")
+        elif queries.pop("1", None):
+            broker.unregister("1")
+        assert not broker.publish_many([document(second * 100, "ticket")]).notifications
+        saved = broker.joins.save()
+        broker = broker_of(queries.values())
+        assert broker.joins.restore(saved) == ([], [])
+    assert notified(broker) == [0, 1]
+
+
+def test_a_costly_threshold_fails_alone() -> None:
+    blocks = ["[count(for $i in 1 to 900000 return id) > 5]", "[value > 5]", ""]
+    rule = "/call[id->a] NOT FOLLOWED BY{a = b, 1 h} /ticket#[id->b]"
+    settings = BrokerSettings(threads=1, limits=Limits(cost_limit=200_000))
+    broker = broker_of((rule.replace("#", block) for block in blocks), settings)
+    reports = [broker.publish_many([document(0, "call"), document(1, "ticket", "<value>1</value>")])]
+    reports.append(broker.advance(END))
+    assert [(item.subscription_id, item.uncertainty) for report in reports for item in report] == [("1", None)]
+    letters = [(letter.subscription_id, letter.kind) for report in reports for letter in report.dead_letters]
+    assert letters == [("0", "cost_limit")] * 2
+
+
+@pytest.mark.parametrize("condition", ["f# > 5", "f# = ('7', '8')", "f# = '7'", "f#"])
+def test_more_fields_than_a_node_has_tests(condition: str) -> None:
+    random = Random(1)
+    choices = [random.sample(range(80), random.randint(1, 2)) for _ in range(150)]
+    blocks = ["".join(f"[{condition.replace('#', str(number))}]" for number in chosen) for chosen in choices]
+    queries = [f"/ticket{block}[id->a] FOLLOWED BY{{a = b, 1 h}} /reply[id->b]" for block in blocks]
+    first = broker_of(queries)
+    second = Broker(SETTINGS)
+    first.publish(document(0, "ticket", "".join(f"<f{number}>7</f{number}>" for number in range(0, 80, 2))))
+    second.register_many(reversed([(str(number), query, "xscl") for number, query in enumerate(queries)]))
+    second.joins.restore(first.joins.save())
+    expected = [number for number, chosen in enumerate(choices) if all(field % 2 == 0 for field in chosen)]
+    assert notified(second, document(1, "reply")) == expected != []
+
+
+def test_an_optional_equality_with_many_values_costs_one_more_copy() -> None:
+    blocks = ["", *(f"[city = 'c{number}']" for number in range(400))]
+    broker = broker_of(f"/ticket{block}[id->a] FOLLOWED BY{{a = b, 1 h}} /reply[id->b]" for block in blocks)
+    units = []
+    for second, city in enumerate((3, 399)):
+        broker.publish(document(second, "ticket", f"<city>c{city}</city>"))
+        units.append(broker.stats()["join_state_units"])
+    assert units == [1, 3]
+    assert notified(broker, document(2, "reply")) == [0, 0, 4, 400]
+
+
+def test_a_search_skips_the_subscribers_of_other_fields() -> None:
+    def work(count: int) -> int:
+        blocks = [f"[f{number % 10} > {number}]" for number in range(count)]
+        broker = broker_of(f"/ticket{block}[id->a] FOLLOWED BY{{a = b, 1 h}} /reply[id->b]" for block in blocks)
+        broker.publish_many([document(0, "ticket", "<f3>4</f3>"), document(1, "reply")])
+        before = broker.stats()["join_work"]
+        assert notified(broker, document(2, "reply")) == [3]
+        return broker.stats()["join_work"] - before
+
+    assert work(4000) <= 2 * work(500)
