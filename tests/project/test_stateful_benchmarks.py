@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from benchmarks import stateful
+from benchmarks import optional_conditions, stateful
 from benchmarks.esper import beside_esper
 from benchmarks.operators import OPERATORS, Operator
 
@@ -15,6 +15,12 @@ def test_near_misses_add_no_notifications(operator: Operator) -> None:
     many, few, ratio = stateful.shared(operator, 300, customers=30, rounds=1)
     assert many.details["notifications"] == few.details["notifications"] > 0
     assert ratio.name == f"{operator.name}, 300 against 3"
+
+
+def test_optional_conditions_take_at_most_twice_the_state_of_the_padded_form() -> None:
+    figures = list(optional_conditions.run(full=False, size=100))
+    assert len(figures) == 7
+    assert all(0 < figure.value <= 2 for figure in figures)
 
 
 @pytest.mark.soak
