@@ -12,12 +12,13 @@ from sardonyx.cli import main
 from sardonyx.system.locations import local_path
 
 AS_ON_WINDOWS = """
-import errno, fcntl, mmap, os, shutil, sys, zoneinfo
+import errno, fcntl, mmap, os, sys, zoneinfo
 import filelock, pyarrow.parquet, pydantic_settings, rich.console  # they would believe it, and load Windows' libraries
 from tests.versions import first_steps
 
 def open_no_folder(path, *arguments, real=os.open, **options):
-    if os.path.isdir(path):
+    is_cleanup = sys._getframe(1).f_globals["__name__"] == "shutil"  # which has another way on Windows
+    if os.path.isdir(path) and not is_cleanup:
         raise PermissionError(errno.EACCES, "Permission denied", str(path))
     return real(path, *arguments, **options)
 
@@ -26,7 +27,6 @@ def sync_only_for_writers(descriptor, real=os.fsync):
         raise OSError(errno.EBADF, "Bad file descriptor")
     real(descriptor)
 
-shutil.rmtree = lambda *arguments, **options: None  # it opens folders here; pytest deletes them instead
 zoneinfo.reset_tzpath([])
 del os.readv, mmap.MAP_PRIVATE, mmap.PROT_READ
 sys.modules["resource"] = None
