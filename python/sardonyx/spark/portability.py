@@ -53,9 +53,11 @@ SPARK = tuple(map(int, pyspark.__version__.split(".")[:2]))
 if SPARK < (3, 5):
     raise MissingExtraError(f"sardonyx.spark needs Spark 3.5 or later; {pyspark.__file__} is {pyspark.__version__}")
 
-# From 4.2 on, functions such as `lit` import PySpark's test helpers, which warn about pandas 3 without using it.
-# The warning still appears where a program uses pandas with Spark.
-warnings.filterwarnings("ignore", "PySpark does not yet fully support pandas", FutureWarning, r"pyspark\.testing\.")
+# From 4.2 on, PySpark warns about pandas 3 also where it does not use pandas: `lit` imports its test helpers, and
+# `mapInArrow` calls `pandas_udf`. The warning still appears where a program converts frames, as with `toPandas`.
+warnings.filterwarnings(
+    "ignore", "PySpark does not yet fully support pandas", FutureWarning, r"pyspark\.(testing\.|sql\.pandas\.functions)"
+)
 
 SCALA = "2.13" if SPARK >= (4, 0) else "2.12"
 """That of PySpark's own jars, for the names of connectors."""
