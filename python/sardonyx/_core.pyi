@@ -237,13 +237,15 @@ class Index:
     @property
     def generation(self) -> int: ...
     @property
+    def matched_documents(self) -> int: ...
+    @property
     def always_candidates(self) -> int:
         """Different queries that every document is tried on, having nothing that it could be looked up by."""
     def __len__(self) -> int:
         """Number of live subscriptions."""
     def __contains__(self, key: str, /) -> bool: ...
     def register(
-        self, table: Any, stored: bool = False, keep_state: bool = False
+        self, table: Any, stored: bool = False, keep_state: bool = False, postpone_merges: bool = False
     ) -> list[tuple[int, str | None, ErrorFields]]:
         """Register a batch as one generation; an id already there is replaced.
 
@@ -305,6 +307,8 @@ class Index:
         """The stream of a join's last block that is not absent; None if it reads every one, and for other ids."""
     def ids(self) -> Any:
         """Arrow array (capsule interface) of the live subscription ids."""
+    def end_postponing(self, wait: bool) -> None:
+        """Merge the segments of batches with `postpone_merges`: at once if `wait`, and otherwise in the background."""
     def compact(self) -> None:
         """Merge all segments and drop tombstones; matching, registering and unregistering go on meanwhile.
 

@@ -6,6 +6,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
+from typing import Self
 
 import pyarrow as pa
 
@@ -48,6 +49,31 @@ def register_one(
     return warnings + [(tabular.never_matching if never else caution)(name, reason) for never, reason in found]
 
 
+class _MergeOnce:
+    """Postpones the merges of a registration's later batches, and merges their segments once at its end.
+
+    A document is matched against each segment in turn. So as soon as another thread matches, merges happen as usual.
+    """
+
+    def __init__(self, index: _core.Index) -> None:
+        self._index = index
+        self._matched_before = index.matched_documents
+        self._batches = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def postpones_next(self) -> bool:
+        """Whether the next batch should leave its segment unmerged."""
+        self._batches += 1
+        return self._batches > 1 and self._index.matched_documents == self._matched_before
+
+    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        # After Ctrl-C or an error, the caller should not wait for the merge.
+        if self._batches > 1:
+            self._index.end_postponing(wait=error_type is None)
+
+
 def register_batches(
     index: _core.Index,
     batches: Iterable[SubscriptionBatch],
@@ -77,38 +103,39 @@ def register_batches(
     cautions = Cautions()
     parts: list[Registered] = []
     size, generation = len(index), index.generation
-    for batch in batches:
-        note("left_out", batch.warnings)
-        letters = list(batch.refused)
-        refused = []
-        if batch.table.num_rows:
-            before = meanings(index, join_ids(batch.table)) if has_joined() else {}
-            refused = index.register(batch.table, stored, keep_state)
-            for _row, name, _fields in refused:
-                before.pop(name or "", None)
-            note("restarted", restart_warnings(index, before, keep_state))
-        if accepted := batch.table.num_rows - len(refused):
-            ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
-            parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
-            registered += accepted
-            note("doubtful", tabular.look_alikes(batch, parts[-1].refused))
-            never = index.never_matching(ids)
-            skipped = parts[-1].refused.union(row for row, _ in never)
-            cautions.add(index, ids, batch.table["query"], skipped, batch.locate)
-            examine(ids, batch.table, skipped)
-            for row, reason in never:
-                if row not in parts[-1].refused:
-                    hopeless += 1
-                    if hopeless <= _NEVER_MATCHING_TOLD:
-                        place = None if batch.locate is None else batch.locate(row)
-                        note("never_matching", [tabular.never_matching(ids[row].as_py(), reason, place)])
-        for row, name, fields in refused:
-            error = from_core(fields["kind"], {**fields, "subscription_id": name})
-            letters.append(tabular.rejection(batch, row, error))
-        rejected.extend(letters)
-        handled += batch.table.num_rows + len(batch.refused)
-        if on_progress is not None:
-            on_progress(handled)
+    with _MergeOnce(index) as merges:
+        for batch in batches:
+            note("left_out", batch.warnings)
+            letters = list(batch.refused)
+            refused = []
+            if batch.table.num_rows:
+                before = meanings(index, join_ids(batch.table)) if has_joined() else {}
+                refused = index.register(batch.table, stored, keep_state, merges.postpones_next())
+                for _row, name, _fields in refused:
+                    before.pop(name or "", None)
+                note("restarted", restart_warnings(index, before, keep_state))
+            if accepted := batch.table.num_rows - len(refused):
+                ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
+                parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
+                registered += accepted
+                note("doubtful", tabular.look_alikes(batch, parts[-1].refused))
+                never = index.never_matching(ids)
+                skipped = parts[-1].refused.union(row for row, _ in never)
+                cautions.add(index, ids, batch.table["query"], skipped, batch.locate)
+                examine(ids, batch.table, skipped)
+                for row, reason in never:
+                    if row not in parts[-1].refused:
+                        hopeless += 1
+                        if hopeless <= _NEVER_MATCHING_TOLD:
+                            place = None if batch.locate is None else batch.locate(row)
+                            note("never_matching", [tabular.never_matching(ids[row].as_py(), reason, place)])
+            for row, name, fields in refused:
+                error = from_core(fields["kind"], {**fields, "subscription_id": name})
+                letters.append(tabular.rejection(batch, row, error))
+            rejected.extend(letters)
+            handled += batch.table.num_rows + len(batch.refused)
+            if on_progress is not None:
+                on_progress(handled)
     # Looking for repeated ids would add a tenth to the time. There are none where the population grew by all that
     # was accepted and nobody else changed it meanwhile: then there is one new generation for each batch.
     if len(index) - size != registered or index.generation - generation != len(parts):

@@ -33,6 +33,7 @@ use pyo3::types::{IntoPyDict, PyDict, PyList, PyMapping, PyTuple};
 use sardonyx_core::fields::{FirstNode, FirstNodes};
 use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
 use sardonyx_index::matcher::SizeLimit;
+use sardonyx_index::population::Merging;
 use sardonyx_query::ir::alternatives;
 use sardonyx_query::lint::misleading::Usage;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
@@ -185,6 +186,11 @@ impl Index {
     }
 
     #[getter]
+    fn matched_documents(&self) -> u64 {
+        self.documents.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    #[getter]
     fn generation(&self) -> u64 {
         self.subscriptions.view().generation()
     }
@@ -241,20 +247,22 @@ impl Index {
         self.subscriptions.view().contains(subscription_id)
     }
 
-    #[pyo3(signature = (table, stored=false, keep_state=false))]
+    #[pyo3(signature = (table, stored=false, keep_state=false, postpone_merges=false))]
     fn register<'py>(
         &self,
         py: Python<'py>,
         table: Batches,
         stored: bool,
         keep_state: bool,
+        postpone_merges: bool,
     ) -> PyResult<Bound<'py, PyList>> {
         let Batches(batches) = table;
+        let merging = if postpone_merges { Merging::Postponed } else { Merging::AsDue };
         let refused = work(py, || {
             let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
             let mut limits = self.limits.query;
             limits.is_stored = stored;
-            let refused = registration::register(&self.subscriptions, &columns, limits, keep_state)?;
+            let refused = registration::register(&self.subscriptions, &columns, limits, keep_state, merging)?;
             if columns.iter().map(|columns| columns.ids.len()).sum::<usize>() >= LARGE_BATCH {
                 memory::give_back();
             }
@@ -288,8 +296,13 @@ impl Index {
         let row = One { subscription_id, query, namespaces, ignore_namespaces, stream, language, notify_empty };
         let warns = warnings.is_some();
         let (refused, found) = work(py, || {
-            let refused =
-                registration::register(&self.subscriptions, &[Columns::one(&row)], self.limits.query, keep_state)?;
+            let refused = registration::register(
+                &self.subscriptions,
+                &[Columns::one(&row)],
+                self.limits.query,
+                keep_state,
+                Merging::AsDue,
+            )?;
             let mut found = Vec::new();
             if warns && refused.is_empty() {
                 let (view, ids) = (self.subscriptions.view(), [subscription_id]);
@@ -423,6 +436,14 @@ impl Index {
     fn ids(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let ids = work(py, || Ok(self.subscriptions.view().ids().map(Some).collect::<StringArray>()))?;
         to_pyarrow(py, &ids)
+    }
+
+    fn end_postponing(&self, py: Python<'_>, wait: bool) -> PyResult<()> {
+        work(py, || {
+            self.subscriptions.end_postponing(wait)?;
+            memory::give_back();
+            Ok(())
+        })
     }
 
     fn compact(&self, py: Python<'_>) -> PyResult<()> {

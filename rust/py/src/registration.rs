@@ -9,6 +9,7 @@ use arrow_schema::DataType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use sardonyx_core::subscriptions::{Language, SubscriptionSpec, Subscriptions, decompose};
+use sardonyx_index::population::Merging;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -210,9 +211,10 @@ pub(crate) fn register(
     batches: &[Columns],
     limits: QueryLimits,
     keep_state: bool,
+    merging: Merging,
 ) -> Result<Refused, Failed> {
     given(batches, |given, mut refused| {
-        refused.extend(subscriptions.register_with(given, limits.is_stored, keep_state)?.into_iter().map(
+        refused.extend(subscriptions.register_with(given, limits.is_stored, keep_state, merging)?.into_iter().map(
             |(row, refusal)| {
                 // Rows ascend.
                 let at = given.partition_point(|entry| entry.row < row);

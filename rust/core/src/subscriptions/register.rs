@@ -4,7 +4,7 @@ use super::Subscriptions;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_index::build::bulk;
-use sardonyx_index::population::{self, CapacityError};
+use sardonyx_index::population::{self, CapacityError, Merging};
 use sardonyx_index::{Compiled, Compiler, Dialect, Segment, SegmentBuilder};
 use sardonyx_query::ir::alternatives::IGNORING;
 use sardonyx_query::ir::cells::Query;
@@ -133,11 +133,12 @@ impl Subscriptions {
     /// # Errors
     /// If a population outgrew what one segment can number; nothing is changed then.
     pub fn register(&self, given: &[SubscriptionSpec<'_>]) -> Result<Refused, CapacityError> {
-        self.register_with(given, false, false)
+        self.register_with(given, false, false, Merging::AsDue)
     }
 
     /// As [`Self::register`], for subscriptions that may be [stored ones](QueryLimits::is_stored).
-    /// With `keep_state`, a join that means the same as the join that it replaces keeps that state.
+    /// With `keep_state`, a join that means the same as the join that it replaces keeps that state. After
+    /// registrations with [`Merging::Postponed`], call [`Self::end_postponing`].
     ///
     /// # Errors
     /// As [`Self::register`].
@@ -146,6 +147,7 @@ impl Subscriptions {
         given: &[SubscriptionSpec<'_>],
         is_stored: bool,
         keep_state: bool,
+        merging: Merging,
     ) -> Result<Refused, CapacityError> {
         let limits = QueryLimits { is_stored, ..self.compiling.limits };
         let began = Instant::now();
@@ -166,8 +168,8 @@ impl Subscriptions {
             })?;
             joins.replace(next);
         }
-        let mut kept_filters = added(&self.filters, filters, began)?;
-        let mut kept_plans = added(&self.transformations, plans, began)?;
+        let mut kept_filters = added(&self.filters, filters, merging, began)?;
+        let mut kept_plans = added(&self.transformations, plans, merging, began)?;
         // Each id leaves the languages that it had before.
         if !kept_filters.next().is_empty() {
             kept_filters.remove(elsewhere(Language::XPath, given, &refused));
@@ -184,6 +186,16 @@ impl Subscriptions {
         kept_plans.commit();
         refused.sort_by_key(|(row, _)| *row);
         Ok(refused)
+    }
+
+    /// Merges the segments that registrations have left unmerged: in this thread if `waits` and no other merge is
+    /// running, and otherwise in the background.
+    ///
+    /// # Errors
+    /// If the result would outgrow what one segment can number; nothing is changed then.
+    pub fn end_postponing(&self, waits: bool) -> Result<(), CapacityError> {
+        self.filters.merge_postponed(waits)?;
+        self.transformations.merge_postponed(waits)
     }
 
     fn filters_of(
@@ -294,12 +306,13 @@ pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
 fn added<S: population::PopulationSegment>(
     population: &population::PopulationOf<S>,
     segment: S,
+    merging: Merging,
     began: Instant,
 ) -> Result<population::Change<'_, S>, CapacityError> {
     if segment.subscription_count() == 0 {
-        return Ok(population.change());
+        return Ok(population.change().with_merging(merging));
     }
-    let mut change = population.growth()?;
+    let mut change = population.growth(segment.subscription_count() as usize)?.with_merging(merging);
     change.add(segment, began)?;
     Ok(change)
 }

@@ -9,11 +9,11 @@ use super::PopulationSegment;
 use super::snapshot::SnapshotSegment;
 
 /// Beyond this count, the newest segments are merged whatever their sizes, since a match walks the document once for
-/// each segment. At this count, registration waits for a running background merge.
+/// each segment. At this count, a large registration waits for a running background merge.
 ///
 /// Waiting only at twice the count was rejected. Registration became hardly faster, because the merges are only
 /// deferred, and concurrent matching ran at half the speed.
-pub(super) const MAX_SEGMENTS: usize = 6;
+const MAX_SEGMENTS: usize = 6;
 /// A segment is merged with the newer ones if it is at most this many times as large as their sum.
 const SIZE_RATIO: usize = 4;
 /// The registering thread merges up to this multiple of the subscriptions that it adds, clamped to between one and
@@ -21,6 +21,26 @@ const SIZE_RATIO: usize = 4;
 /// would pile up, slow every match, and finally block registration.
 const FOREGROUND_FACTOR: usize = 4;
 const MAX_MILLISECONDS: usize = 40;
+
+/// Whether a registration of `count` subscriptions has to wait for the background thread, which is merging `merging` of
+/// the `segments`. Small registrations merge their segments among themselves, so they wait only if those pile up.
+pub(super) fn must_wait<S: PopulationSegment>(count: usize, segments: usize, merging: usize) -> bool {
+    let is_small = count <= S::MERGED_IN_A_MILLISECOND;
+    segments.saturating_sub(if is_small { merging } else { 0 }) >= MAX_SEGMENTS
+}
+
+/// The first segment to merge at the end of a registration that has added the segments `postponed`. Those count as one
+/// new segment, which takes along the older ones that are then due and not much larger.
+pub(super) fn postponed_merge<S: PopulationSegment>(
+    entries: &[SnapshotSegment<S>],
+    postponed: &[u64],
+) -> Option<usize> {
+    let first = entries.iter().position(|entry| postponed.contains(&entry.segment.number()))?;
+    let mut live_counts: Vec<usize> = entries.iter().map(|entry| entry.live_count() as usize).collect();
+    let added: usize = live_counts.drain(first..).sum();
+    live_counts.push(added);
+    due_merge(&live_counts, added.saturating_mul(FOREGROUND_FACTOR)).or((first + 1 < entries.len()).then_some(first))
+}
 
 /// The first of the trailing segments that the registering thread should merge now, if any.
 pub(super) fn foreground_merge<S: PopulationSegment>(live_counts: &[usize]) -> Option<usize> {
@@ -80,6 +100,14 @@ mod tests {
         assert_eq!(foreground_merge::<crate::Segment>(&[20_000, 2000, 1000]), Some(1));
         assert_eq!(foreground_merge::<crate::Segment>(&[50_000, 50_000]), None);
         assert_eq!(foreground_merge::<crate::Segment>(&[5000, 400, 300, 200]), Some(1));
+    }
+
+    #[test]
+    fn only_large_registrations_wait_for_a_long_merge() {
+        assert!(must_wait::<crate::Segment>(250_000, MAX_SEGMENTS, MAX_SEGMENTS - 1));
+        assert!(!must_wait::<crate::Segment>(250_000, MAX_SEGMENTS - 1, 2));
+        assert!(!must_wait::<crate::Segment>(1, 40, 39));
+        assert!(must_wait::<crate::Segment>(1, 2 + MAX_SEGMENTS, 2));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! Segments are merged as they pile up (`merge_policy.rs`), long merges on a background thread and one at a time. Such
 //! a merge reads its starting snapshot while changes continue. It then replaces its inputs in the current snapshot, and
 //! replays the removals that happened meanwhile. A merge changes neither the set of subscriptions nor the generation.
+//! A registration of many batches may postpone its merges, and merge its segments once at the end.
 
 mod merge_policy;
 mod replaced;
@@ -18,7 +19,7 @@ pub use snapshot::{Generation, SnapshotOf, SnapshotSegment, Tombstones};
 pub use unselective::{Member, UnselectiveGroups};
 
 use crate::priority::lower_thread_priority;
-use merge_policy::{MAX_SEGMENTS, background_merge, foreground_merge};
+use merge_policy::{background_merge, foreground_merge, must_wait, postponed_merge};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -103,11 +104,22 @@ impl<S> std::fmt::Debug for Preparation<S> {
     }
 }
 
+/// When an added segment is merged with others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Merging {
+    /// As soon as the merge policy asks for it.
+    AsDue,
+    /// By [`PopulationOf::merge_postponed`], unless another change starts a merge first.
+    Postponed,
+}
+
 /// The progress of merging, protected by the writer lock.
 #[derive(Debug, Default)]
 struct MergeState {
     /// The numbers of the segments that the running merge has reserved.
     merging: Vec<u64>,
+    /// The numbers of the segments that were added with [`Merging::Postponed`] since the last `merge_postponed`.
+    postponed: Vec<u64>,
     /// Whether the background thread exists.
     running: bool,
     /// The number of waiting calls of `compact`, which take precedence over background merges.
@@ -145,13 +157,14 @@ impl<S: PopulationSegment> PopulationOf<S> {
         Change::new(&self.shared, self.shared.write())
     }
 
-    /// Begins a change that adds subscriptions. If `MAX_SEGMENTS` have piled up, first waits for the background thread.
+    /// Begins a change that adds `count` subscriptions. If too many segments have piled up, first waits for the
+    /// background thread.
     ///
     /// # Errors
     /// If an earlier merge exceeded the capacity of a segment.
-    pub fn growth(&self) -> Result<Change<'_, S>, CapacityError> {
+    pub fn growth(&self, count: usize) -> Result<Change<'_, S>, CapacityError> {
         let mut writer = self.shared.write();
-        while writer.running && self.snapshot().segments.len() >= MAX_SEGMENTS {
+        while writer.running && must_wait::<S>(count, self.snapshot().segments.len(), writer.merging.len()) {
             writer = self.shared.wait(writer);
         }
         match &writer.failure {
@@ -167,7 +180,7 @@ impl<S: PopulationSegment> PopulationOf<S> {
     pub fn register(&self, segment: impl Into<S>) -> Result<Generation, CapacityError> {
         let began = Instant::now();
         let segment = segment.into();
-        let mut change = self.growth()?;
+        let mut change = self.growth(segment.subscription_count() as usize)?;
         change.add(segment, began)?;
         Ok(change.commit())
     }
@@ -200,6 +213,26 @@ impl<S: PopulationSegment> PopulationOf<S> {
         }
         Ok(self.snapshot().generation)
     }
+
+    /// Merges the segments whose merges were postponed. Matching and changes continue meanwhile.
+    ///
+    /// With `waits`, the calling thread does that, unless it would first have to wait for another merge. The background
+    /// thread does all merges that are still due.
+    ///
+    /// # Errors
+    /// If the result would exceed the capacity of a segment. The population is then unchanged.
+    pub fn merge_postponed(&self, waits: bool) -> Result<(), CapacityError> {
+        let mut writer = self.shared.write();
+        let postponed = std::mem::take(&mut writer.postponed);
+        let mut segments = self.snapshot().segments.clone();
+        if let Some(from) = postponed_merge(&segments, &postponed).filter(|_| waits && writer.merging.is_empty()) {
+            segments.drain(..from);
+            self.shared.merge(writer, segments)?.wait();
+            writer = self.shared.write();
+        }
+        self.shared.start_merging(&mut writer);
+        Ok(())
+    }
 }
 
 /// A transaction on a population. It holds the writer lock and edits a private copy of the snapshot. Readers see
@@ -210,11 +243,17 @@ pub struct Change<'p, S: PopulationSegment> {
     writer: MutexGuard<'p, MergeState>,
     next: Arc<SnapshotOf<S>>,
     has_changed: bool,
+    merging: Merging,
 }
 
 impl<'p, S: PopulationSegment> Change<'p, S> {
     fn new(shared: &'p Arc<PopulationState<S>>, writer: MutexGuard<'p, MergeState>) -> Change<'p, S> {
-        Change { shared, writer, next: shared.snapshot(), has_changed: false }
+        Change { shared, writer, next: shared.snapshot(), has_changed: false, merging: Merging::AsDue }
+    }
+
+    #[must_use]
+    pub fn with_merging(self, merging: Merging) -> Change<'p, S> {
+        Change { merging, ..self }
     }
 
     /// The snapshot with the edits so far.
@@ -239,6 +278,7 @@ impl<'p, S: PopulationSegment> Change<'p, S> {
         if segment.subscription_count() == 0 {
             return Ok(());
         }
+        self.writer.postponed.extend((self.merging == Merging::Postponed).then(|| segment.number()));
         let next = self.next_mut();
         replaced::remove_replaced(&mut next.segments, &segment);
         next.segments.retain(|entry| entry.live_count() > 0);
@@ -249,7 +289,7 @@ impl<'p, S: PopulationSegment> Change<'p, S> {
         let next = Arc::make_mut(&mut self.next);
         let first_free = next.segments.iter().rposition(is_being_merged).map_or(0, |at| at + 1);
         let live: Vec<usize> = next.segments[first_free..].iter().map(|entry| entry.live_count() as usize).collect();
-        if let Some(from) = foreground_merge::<S>(&live) {
+        if let Some(from) = foreground_merge::<S>(&live).filter(|_| self.merging == Merging::AsDue) {
             let merged = S::merge(&next.segments[first_free + from..])?;
             next.segments.truncate(first_free + from);
             next.segments.push(SnapshotSegment::new(merged));
@@ -295,7 +335,9 @@ impl<'p, S: PopulationSegment> Change<'p, S> {
     /// Publishes the change if necessary, starts any background merge that is due, and releases the writer lock.
     pub fn commit(mut self) -> Generation {
         self.publish();
-        self.shared.start_merging(&mut self.writer);
+        if self.merging == Merging::AsDue {
+            self.shared.start_merging(&mut self.writer);
+        }
         self.shared.snapshot().generation
         // The previous snapshot is dropped here, where freeing it cannot block readers.
     }

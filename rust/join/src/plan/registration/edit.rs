@@ -337,7 +337,7 @@ impl Population {
         if builder.is_empty() && gone.is_empty() {
             return;
         }
-        let mut change = self.filters.growth().expect("as many pattern nodes as one index can number");
+        let mut change = self.filters.growth(builder.len()).expect("as many pattern nodes as one index can number");
         // Removal comes first, because new pattern nodes may have reused the ids.
         change.remove(gone.iter().map(String::as_str));
         change.add(builder.freeze(), began).expect("as many pattern nodes as one index can number");
