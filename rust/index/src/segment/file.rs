@@ -158,6 +158,8 @@ pub(super) fn seal(head: &mut [u8], sections: &[u8], catalog: &[u8]) -> (u128, V
 pub(super) fn write(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let (mut file, temporary) = create_temporary(path)?;
     let written = parts.iter().try_for_each(|part| file.write_all(part)).and_then(|()| file.sync_all());
+    // On Windows, another thread could not replace the renamed file while it is open.
+    drop(file);
     written.and_then(|()| std::fs::rename(&temporary, path)).inspect_err(|_| {
         // A failure to clean up must not hide the original error.
         let _ = std::fs::remove_file(&temporary);
