@@ -86,7 +86,7 @@ class Explanation(OldExplanation):
     deadlines: tuple[Deadline, ...] = ()
     """The earliest of them."""
     evaluation: str | None = None
-    """How a filter is judged after it was found, if it has alternatives or exclusions that spare it some records."""
+    """How a filter is judged after it was found, if it shares its conditions or the index spares it some records."""
 
     @classmethod
     def of_filter(

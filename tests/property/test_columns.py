@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from sardonyx import Broker
 from tests.property.profiles import PROFILE, SEED
 
@@ -48,12 +50,18 @@ def _document(pick: random.Random) -> str:
     return f"<r>{''.join(anchor() for _ in range(pick.choice((0, 1, 1, 2, 3, 4))))}</r>"
 
 
-def test_columns_judge_as_the_exact_evaluator() -> None:
-    """One anchor and several, with and without zones, in one segment and in two."""
+@pytest.mark.parametrize(
+    ("spelling", "counter"), [("{} or /absent", "columnar_rows"), ("{}", "part_group_members_bytes")]
+)
+def test_columns_judge_as_the_exact_evaluator(spelling: str, counter: str) -> None:
+    """One anchor and several, with and without zones, in one segment and in two.
+
+    Groups take the plain conjunctions. With an alternative, the same conditions go to the columns of their signatures.
+    """
     matched = {1: 0, 2: 0}
     for round_ in range(PROFILE.costly_populations):
         pick = random.Random(SEED * 1_000_003 + round_)
-        queries = _queries(pick)
+        queries = [spelling.format(query) for query in _queries(pick)]
         fast, naive = Broker(matcher="inverted"), Broker(matcher="naive")
         half = len(queries) // 2 if round_ % 2 else len(queries)
         pick.shuffle(queries)
@@ -67,6 +75,6 @@ def test_columns_judge_as_the_exact_evaluator() -> None:
             differ = sorted(set(own) ^ set(expected))
             assert not differ, f"{queries[int(differ[0])]} on {document}"
             matched[min(2, document.count("<s "))] = matched.get(min(2, document.count("<s ")), 0) + len(own)
-        assert fast.stats()["columnar_rows"] > 0
+        assert fast.stats()[counter] > 0
     assert matched[1] > 0, "nothing matched with one anchor"
     assert matched[2] > 0, "nothing matched with several anchors"

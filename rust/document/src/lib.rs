@@ -36,7 +36,7 @@ mod scanner;
 mod scopes;
 mod search;
 mod serialize;
-mod simd;
+pub mod simd;
 mod splitter;
 pub mod timestamps;
 mod tokens;

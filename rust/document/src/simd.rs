@@ -1,4 +1,4 @@
-//! Byte vectors for the scanner: AVX2, SSE2, NEON and a scalar reference. All unsafe code of the reader is here.
+//! Byte vectors for the scanner and the index: AVX2, SSE2, NEON and a scalar reference. All unsafe code of the reader is here.
 //!
 //! A value of a type that implements [`Simd`] proves that the CPU has its instructions. Loads take references to whole
 //! blocks, so nothing reads past the input.
@@ -7,19 +7,25 @@
 use std::ops::Range;
 
 /// Bytes in a vector.
-pub(super) const LANES: usize = 32;
+pub const LANES: usize = 32;
 
 /// The bytes of one vector.
-pub(super) type Block = [u8; LANES];
+pub type Block = [u8; LANES];
 
 /// Lane-wise operations. Comparisons give 0xFF for true and 0 for false.
-pub(super) trait Simd: Copy {
+pub trait Simd: Copy {
+    /// [`LANES`] bytes in registers.
     type Vector: Copy;
 
+    /// The vector of these bytes.
     fn load(self, block: &Block) -> Self::Vector;
+    /// `a == b`
     fn equal(self, a: Self::Vector, b: Self::Vector) -> Self::Vector;
+    /// The smaller of two unsigned bytes.
     fn min(self, a: Self::Vector, b: Self::Vector) -> Self::Vector;
+    /// `a | b`
     fn or(self, a: Self::Vector, b: Self::Vector) -> Self::Vector;
+    /// `a ^ b`
     fn xor(self, a: Self::Vector, b: Self::Vector) -> Self::Vector;
     /// The highest bit of each lane, the first lane lowest.
     fn mask(self, compared: Self::Vector) -> u32;
@@ -27,9 +33,11 @@ pub(super) trait Simd: Copy {
 
 /// Work that is compiled once for each instruction set. `run`, and all it calls with vectors, must be
 /// `#[inline(always)]`: only code inlined into [`Backend::run`] is compiled with AVX2.
-pub(super) trait Kernel {
+pub trait Kernel {
+    /// The result of the work.
     type Output;
 
+    /// Does the work with one instruction set.
     fn run<S: Simd>(self, simd: S) -> Self::Output;
 }
 
@@ -69,8 +77,9 @@ impl Backend {
         sets.into_iter().flatten().map(Backend)
     }
 
+    /// Runs a kernel with this instruction set.
     #[inline]
-    pub(super) fn run<K: Kernel>(self, kernel: K) -> K::Output {
+    pub fn run<K: Kernel>(self, kernel: K) -> K::Output {
         match self.0 {
             InstructionSet::Scalar => run_baseline(kernel, Scalar),
             #[cfg(target_arch = "x86_64")]

@@ -6,6 +6,7 @@
 //! evaluated later.
 
 use super::builder::SegmentBuilder;
+use super::groups::GroupPlan;
 use super::live_rows::SignatureRows;
 use super::structural_joins::JoinProgram;
 use crate::parallel::map_chunks;
@@ -28,7 +29,7 @@ use std::hash::BuildHasher;
 const DISTINCT_SAMPLE: usize = 4096;
 /// Fewer rows say nothing about the distribution of a column. Nor do they repay computing a value at every node of a
 /// path.
-const MIN_SAMPLE: usize = 8;
+pub(super) const MIN_SAMPLE: usize = 8;
 /// If this many rows share an access constant on average, columnar evaluation is faster than checks.
 const MAX_CHECKED_RUN: usize = 4;
 /// From this size on, treating half of the rows as single candidates costs more than a columnar scan of all rows.
@@ -84,11 +85,12 @@ pub(super) struct StructuralJoin {
 }
 
 impl SegmentBuilder {
-    /// Plans all signatures in parallel, and returns the plans in signature order.
-    pub(super) fn access_plans(&self, rows: &SignatureRows) -> Vec<AccessPlan> {
+    /// Plans all signatures in parallel, and returns the plans in signature order. The plan of a grouped signature is empty.
+    pub(super) fn access_plans(&self, rows: &SignatureRows, groups: &GroupPlan) -> Vec<AccessPlan> {
         let mut demand = ComputedDemand::default();
         let mut plans: Vec<AccessPlan> = map_chunks(self.signatures.len(), SIGNATURES_PER_TASK, |numbers| {
-            numbers.map(|number| self.choose(number, rows.rows(number), &demand)).collect()
+            let posted_rows = |number: usize| if groups.of(number).is_some() { &[] } else { rows.rows(number) };
+            numbers.map(|number| self.choose(number, posted_rows(number), &demand)).collect()
         });
         for (number, plan) in plans.iter().enumerate() {
             plan.computed_hashes.iter().for_each(|value| *demand.entry(*value).or_default() += rows.rows(number).len());

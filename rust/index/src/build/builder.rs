@@ -5,8 +5,10 @@
 //! a row. Interning also keeps the cells that matching reads few enough for the CPU cache. The builder uses flat
 //! arrays, to avoid an allocation for each subscription.
 
+use super::cell_table::CellTable;
+use super::cell_traits::{CellTraits, FormTraits};
 use super::compiler::Compiled;
-use crate::pattern::{all_computed_slots, constant_class, count_limit_slots, depends_on_constants};
+use crate::pattern::constant_class;
 use crate::population::CapacityError;
 use crate::segment::Segment;
 use crate::segment::constants::{EncodedConstant, StoredConstant};
@@ -16,7 +18,6 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use sardonyx_query::ir::cells::{Cell, Constant, ConstantRef, ExprId, Query, QueryBuilder};
-use sardonyx_query::ir::semantics::is_plain;
 use sardonyx_query::ir::symbols::{Symbol, SymbolTable, Symbols};
 use std::hash::BuildHasher;
 
@@ -51,19 +52,13 @@ impl PendingSignature {
 pub(super) struct InternedForm {
     root: ExprId,
     source: ExprId,
-    plain: bool,
-    /// Whether constants of different [`constant_class`] must not share a signature.
-    splits_by_class: bool,
-    /// The slots of the numbers whose class matters, from [`count_limit_slots`].
-    count_limit_slots: u64,
-    /// The bit set of the slots inside computed values, from [`all_computed_slots`].
-    computed_slots: u64,
+    traits: FormTraits,
 }
 
 impl InternedForm {
     /// Selects the constants inside computed values from all constants of a row.
     fn computed_constants<'v>(&self, values: &'v [StoredConstant]) -> impl Iterator<Item = StoredConstant> + use<'v> {
-        let slots = self.computed_slots;
+        let slots = self.traits.computed_slots;
         let first = if slots == 0 { &[] } else { &values[..values.len().min(u64::BITS as usize)] };
         first.iter().enumerate().filter(move |(slot, _)| slots >> slot & 1 == 1).map(|(_, value)| *value)
     }
@@ -101,7 +96,8 @@ pub struct SegmentBuilder {
     pub(super) streams: Labels,
     /// The namespace bindings of each filter, kept for printing the filter again.
     pub(super) prefixes: Labels,
-    cell_lookup: HashTable<u32>,
+    cell_lookup: CellTable,
+    cell_traits: CellTraits,
     signature_lookup: HashTable<u32>,
     row_lookup: HashTable<u32>,
     scratch: Vec<StoredConstant>,
@@ -209,12 +205,21 @@ impl SegmentBuilder {
         let (streams, prefixes) =
             (renumber(&mut self.streams, segment.streams()), renumber(&mut self.prefixes, segment.prefixes()));
         let mut string_map = vec![u32::MAX; segment.strings().len()];
-        let mut cells = Vec::new();
+        // The signatures share their cells, so each cell is interned once. `freeze` drops those that stay unused.
+        let mut cell_map: Vec<u32> = Vec::with_capacity(segment.view().cells().len());
+        for cell in segment.view().cells() {
+            let renamed = cell.map_symbol(|symbol| symbol_map[symbol as usize]);
+            cell_map.push(
+                self.cell_lookup.intern(&mut self.cells, renamed.map_references(|child| cell_map[child as usize])),
+            );
+        }
         let mut values: Vec<StoredConstant> = Vec::new();
         let view = segment.view();
         for number in 0..view.signature_count() {
             let signature = view.signature(number);
-            let (mut form, mut target_signature) = (None, None);
+            let [source, root] = [view.source(&signature), view.query(&signature)].map(|query| query.root as usize);
+            let form = self.form(cell_map[source], cell_map[root]);
+            let mut target_signature = None;
             for row in signature.rows.clone() {
                 let mut subscriptions =
                     view.subscriptions_of(row).filter(|subscription| keep(*subscription)).peekable();
@@ -235,23 +240,8 @@ impl SegmentBuilder {
                         None => value,
                     });
                 }
-                let form = *form.get_or_insert_with(|| {
-                    let mut store = |query: Query<'_>| {
-                        let root = query.extract(&mut cells);
-                        for cell in &mut cells {
-                            *cell = cell.map_symbol(|symbol| symbol_map[symbol as usize]);
-                        }
-                        self.intern_form(&cells, root, root)
-                    };
-                    let (source, normal) = (view.source(&signature), view.query(&signature));
-                    let mut form = store(normal);
-                    if source.root != normal.root {
-                        form.source = store(source).source;
-                    }
-                    form
-                });
                 // The rows of one signature stay together, unless they come from a merged family.
-                let known = target_signature.filter(|_| form.computed_slots == 0);
+                let known = target_signature.filter(|_| form.traits.computed_slots == 0);
                 let target_signature =
                     *target_signature.insert(known.unwrap_or_else(|| self.intern_signature(form, &values)));
                 let row = self.intern_row(target_signature, &values);
@@ -265,54 +255,33 @@ impl SegmentBuilder {
         self.check_capacity()
     }
 
-    /// Interns a cell whose children are already interned.
-    fn intern_cell(&mut self, cell: Cell) -> u32 {
-        let hash = self.hasher.hash_one(cell);
-        let (cells, hasher) = (&self.cells, &self.hasher);
-        let entry = self.cell_lookup.entry(
-            hash,
-            |number| cells[*number as usize] == cell,
-            |number| hasher.hash_one(cells[*number as usize]),
-        );
-        match entry {
-            Entry::Occupied(known) => *known.get(),
-            Entry::Vacant(vacant) => {
-                let number = self.cells.len() as u32;
-                vacant.insert(number);
-                self.cells.push(cell);
-                number
-            }
-        }
-    }
-
     /// Interns the cells of a filter, both as written (`source`) and in normal form (`root`).
     pub(super) fn intern_form(&mut self, cells: &[Cell], source: ExprId, root: ExprId) -> InternedForm {
         let mut cell_numbers = std::mem::take(&mut self.cell_numbers);
         cell_numbers.clear();
         for cell in cells {
-            let number = self.intern_cell(cell.map_references(|reference| cell_numbers[reference as usize]));
+            let number = self
+                .cell_lookup
+                .intern(&mut self.cells, cell.map_references(|reference| cell_numbers[reference as usize]));
             cell_numbers.push(number);
         }
-        let (mut extracted, mut query) = (Vec::new(), Query { cells, root });
-        if source != root {
-            let root = query.extract(&mut extracted);
-            query = Query { cells: &extracted, root };
-        }
-        let (root, source) = (cell_numbers[root as usize], cell_numbers[source as usize]);
+        let form = self.form(cell_numbers[source as usize], cell_numbers[root as usize]);
         self.cell_numbers = cell_numbers;
-        let (plain, splits_by_class, computed_slots) =
-            (is_plain(query), depends_on_constants(&query), all_computed_slots(&query));
-        let count_limit_slots = if splits_by_class { count_limit_slots(&query) } else { 0 };
-        InternedForm { root, source, plain, splits_by_class, count_limit_slots, computed_slots }
+        form
+    }
+
+    /// The form of a filter whose cells are interned.
+    fn form(&mut self, source: ExprId, root: ExprId) -> InternedForm {
+        InternedForm { root, source, traits: self.cell_traits.of(Query { cells: &self.cells, root }) }
     }
 
     /// Combines the [`constant_class`] of all constants, so that rows with different patterns get different signatures.
     /// Returns 0 if the pattern does not depend on the constants.
     fn class(&self, form: &InternedForm, values: &[StoredConstant]) -> u64 {
         let mut class = 0;
-        if form.splits_by_class {
+        if form.traits.splits_by_class {
             for (slot, value) in values.iter().enumerate() {
-                if value.as_string().is_some() || form.count_limit_slots >> (slot % 64) & 1 == 1 {
+                if value.as_string().is_some() || form.traits.count_limit_slots >> (slot % 64) & 1 == 1 {
                     class ^= class_bit(self.constant_of(*value), slot);
                 }
             }
@@ -321,7 +290,7 @@ impl SegmentBuilder {
     }
 
     fn intern_signature(&mut self, form: InternedForm, values: &[StoredConstant]) -> u32 {
-        let InternedForm { root, source, plain, computed_slots, .. } = form;
+        let InternedForm { root, source, traits: FormTraits { plain, computed_slots, .. } } = form;
         let (slots, class) = (values.len() as u32, self.class(&form, values));
         let (signatures, hasher) = (&self.signatures, &self.hasher);
         let family = (root, source, slots, class);

@@ -11,6 +11,7 @@
 use super::access_plan::AccessPlan;
 use super::builder::{PendingRow, PendingSignature, SegmentBuilder};
 use super::circuits::{CircuitWriter, ResolvedCircuit};
+use super::groups::GroupPlan;
 use super::live_rows::SignatureRows;
 use super::postings::{KeyedJoin, NO_JOIN, PostingKey, PostingsWriter, ProbeKeys, existence_key};
 use crate::parallel::run_both;
@@ -20,11 +21,12 @@ use crate::segment::computed::ComputedValuesWriter;
 use crate::segment::constants::{self, ConstantSlice, EncodedConstant, StoredConstant};
 use crate::segment::image::{ImageWriter, Section};
 use crate::segment::predicates::joins::Check;
-use crate::segment::predicates::{ProbeKind, RangeList, RowRun, hash_slots, probe_key};
+use crate::segment::predicates::{NO_POSTING, ProbeKind, RangeList, RowRun, hash_slots, probe_key};
 use crate::segment::table::{SignatureConstants, Table};
 use crate::segment::zones::{self, MIN_ZONED_ROWS, ZONE_ROWS};
 use crate::segment::{
-    LOOKED_UP, NARROW, NO_ACCESS, NO_ZONES, PLAIN, Segment, SignatureRecord, write_symbols, write_texts,
+    GROUPED, INEXACT_MEMBERS, LOOKED_UP, NARROW, NO_ACCESS, NO_ZONES, PLAIN, Segment, SignatureRecord, write_symbols,
+    write_texts,
 };
 use sardonyx_query::ir::cells::{Cell, NONE, Query};
 use sardonyx_query::library::UNICODE_VERSION;
@@ -143,7 +145,8 @@ impl SegmentBuilder {
         let by_signature = self.rows_by_signature();
         let mut trie = TrieBuilder::default();
         let mut computed = ComputedValuesWriter::default();
-        let access_plans = self.access_plans(&by_signature).into_iter().enumerate();
+        let groups = GroupPlan::new(&self, &by_signature);
+        let access_plans = self.access_plans(&by_signature, &groups).into_iter().enumerate();
         let mut plans: Vec<ResolvedPlan> = access_plans
             .map(|(number, access_plan)| {
                 let query = Query { cells: &self.cells, root: self.signatures[number].root };
@@ -153,7 +156,11 @@ impl SegmentBuilder {
                 })
             })
             .collect();
+        // The document node is no node of the trie.
+        let context_paths = groups.contexts.iter().map(|path| path.as_ref().filter(|path| !path.edges.is_empty()));
+        let mut context_nodes: Vec<Option<TrieNode>> = context_paths.map(|path| Some(trie.insert(path?))).collect();
         let (flat, final_nodes) = trie.freeze();
+        context_nodes.iter_mut().flatten().for_each(|node| *node = final_nodes[*node as usize]);
         for plan in &mut plans {
             let operands = plan.circuit.iter_mut().flat_map(|circuit| &mut circuit.operands);
             let atoms = plan.atoms.iter_mut().chain(&mut plan.guards).chain(operands).map(|(node, _)| node);
@@ -168,7 +175,10 @@ impl SegmentBuilder {
         }
         let suffixes = flat.suffixes();
         let equal_numbers = self.equality_numbers(&by_signature, &plans);
-        let mut layout = self.lay_out_rows(&plans, &by_signature, &equal_numbers, &suffixes);
+        let mut layout = self.lay_out_rows((&plans, &groups), &by_signature, &equal_numbers, &suffixes);
+        layout.postings.group_contexts.extend(context_nodes.iter().flatten());
+        let group_sections = groups.encode(&self, &by_signature, &layout.row_numbers);
+        drop(groups);
         let (cells, cell_numbers) = self.cells_in_order(&mut layout.records);
         let strings = std::mem::take(&mut self.strings);
 
@@ -182,7 +192,9 @@ impl SegmentBuilder {
             writer.add(Section::StringBytes, bytes);
             writer.add(Section::StringOffsets, offsets);
             writer.add(Section::StringSlots, slots);
-            postings.write(&suffixes, &mut writer);
+            let node_postings = postings.write(&suffixes, &mut writer);
+            let posting_of = |context: u32| context_nodes[context as usize].map(|node| node_postings[node as usize]);
+            group_sections.write(|context| posting_of(context).unwrap_or(NO_POSTING), &mut writer);
             writer
         };
         let write_ids = || {
@@ -210,7 +222,7 @@ impl SegmentBuilder {
     /// Sorts signatures and rows, and builds their records, columns, zones and postings in that order.
     fn lay_out_rows(
         &self,
-        plans: &[ResolvedPlan],
+        (plans, groups): (&[ResolvedPlan], &GroupPlan),
         by_signature: &SignatureRows,
         equal_numbers: &[f64],
         suffixes: &[PathSuffix],
@@ -233,17 +245,19 @@ impl SegmentBuilder {
         for (number, builder_number) in order.into_iter().enumerate() {
             let plan = &plans[builder_number];
             let signature = &self.signatures[builder_number];
+            let grouped = groups.of(builder_number);
             keyed_rows.clear();
             keyed_rows
                 .extend(by_signature.rows(builder_number).iter().map(|row| self.keyed_row(*row, plan, equal_numbers)));
             sort_rows(&mut keyed_rows);
-            let has_zones = keyed_rows.len() >= MIN_ZONED_ROWS && signature.slots > 0;
+            let has_zones = keyed_rows.len() >= MIN_ZONED_ROWS && signature.slots > 0 && grouped.is_none();
             self.fill_columns(&keyed_rows, signature.slots, &mut columns);
             if has_zones && self.arrange(&mut keyed_rows, signature, &columns) {
                 self.fill_columns(&keyed_rows, signature.slots, &mut columns);
             }
             let column = layout.columns.len() as u32;
             let is_narrow = constants::write(&columns, &mut layout.columns);
+            let key_slot = grouped.and_then(|grouped| u16::try_from(groups.key_slot(grouped)?).ok());
             layout.records.push(SignatureRecord {
                 row: layout.row_count,
                 column,
@@ -251,12 +265,18 @@ impl SegmentBuilder {
                 source: signature.source,
                 slots: signature.slots,
                 zone: if has_zones { layout.zones.len() as u32 } else { NO_ZONES },
-                access_number: plan.access_number,
+                access_number: key_slot.unwrap_or(plan.access_number),
                 flags: if signature.plain { PLAIN } else { 0 }
                     | if is_narrow { NARROW } else { 0 }
-                    | if plan.is_looked_up { LOOKED_UP } else { 0 },
+                    | if plan.is_looked_up || key_slot.is_some() { LOOKED_UP } else { 0 }
+                    | grouped.map_or(0, |grouped| if grouped.is_exact { GROUPED } else { GROUPED | INEXACT_MEMBERS }),
             });
-            self.post_rows(&keyed_rows, number as u32, plan, equal_numbers, &mut layout);
+            for (row, final_row) in keyed_rows.iter().zip(layout.row_count..) {
+                layout.row_numbers[row.row as usize] = final_row;
+            }
+            if grouped.is_none() {
+                self.post_rows(&keyed_rows, number as u32, plan, equal_numbers, &mut layout);
+            }
             if has_zones {
                 for column in columns.chunks(keyed_rows.len()) {
                     zones::write(column, &mut layout.zones);
@@ -370,8 +390,7 @@ impl SegmentBuilder {
         true
     }
 
-    /// Gives the sorted rows of a signature their final numbers, posts them under each access atom, and adds their
-    /// circuit operands.
+    /// Posts the sorted rows of a signature under each access atom, and adds their circuit operands.
     fn post_rows(
         &self,
         keyed_rows: &[KeyedRow],
@@ -401,7 +420,6 @@ impl SegmentBuilder {
         }
         for (at, row) in keyed_rows.iter().enumerate() {
             let number = layout.row_count + at as u32;
-            layout.row_numbers[row.row as usize] = number;
             let run = RowRun::new(number, 1, signature, shared, plan.exact, plan.join.is_some());
             layout.postings.add(row.posting_key, run, &row.guards, join);
             for atom in plan.atoms.iter().skip(1) {

@@ -119,6 +119,8 @@ pub(super) struct PostingsWriter {
     pub(super) operands: Vec<u64>,
     /// The atoms for which circuits need the document nodes of each hit.
     pub(super) recorded_operands: Vec<(TrieNode, AtomTest)>,
+    /// The context paths of groups, which need existence postings with their document nodes.
+    pub(super) group_contexts: Vec<TrieNode>,
 }
 
 impl PostingsWriter {
@@ -149,8 +151,9 @@ impl PostingsWriter {
         list.push(PostingEntry { posting_key, run, guards: guards.clone(), join });
     }
 
-    /// Numbers the postings and writes the predicate index. `suffixes` is indexed by trie node.
-    pub(super) fn write(mut self, suffixes: &[PathSuffix], writer: &mut ImageWriter) {
+    /// Numbers the postings and writes the predicate index. `suffixes` is indexed by trie node, and so is the result,
+    /// which has the existence postings.
+    pub(super) fn write(mut self, suffixes: &[PathSuffix], writer: &mut ImageWriter) -> Vec<Posting> {
         // The sorts must be stable, to keep the rows of each posting in ascending order.
         self.posted.sort_by_key(|entry| entry.posting_key.key);
         self.ranges.sort_by_key(|entry| entry.posting_key);
@@ -210,20 +213,25 @@ impl PostingsWriter {
         writer.add(Section::Guards, guards.guards);
         // The section of the guard lists has an older name, which users see in the statistics.
         writer.add(Section::Anchors, guards.lists);
-        writer.add(Section::NodePostings, numbering.nodes);
+        writer.add(Section::NodePostings, numbering.nodes.clone());
         writer.add(Section::NodeFlags, node_flags);
         writer.add(Section::Probes, numbering.probes);
         writer.add(Section::PostingRuns, starts);
         writer.add(Section::Runs, runs);
         writer.add(Section::Ranges, lists);
+        numbering.nodes
     }
 }
 
 impl PostingsWriter {
-    /// Flags the trie nodes at which the walk must record document nodes, for structural joins, checks and circuits.
+    /// Flags the trie nodes at which the walk must record document nodes, for groups, structural joins, checks and
+    /// circuits.
     /// `RECORD_NODES` records every node of a path, and `RECORD_VALUE_NODES` only those whose values hit a posting.
     /// Range entries need no flags, since the planner gives them neither checks nor a join program.
     fn flag_recorded_nodes(&self, keyed_joins: &[KeyedJoin], node_flags: &mut [u8]) {
+        for node in &self.group_contexts {
+            node_flags[*node as usize] |= flags::RECORD_NODES;
+        }
         for (node, test) in &self.recorded_operands {
             node_flags[*node as usize] |=
                 if *test == AtomTest::Exists { flags::RECORD_NODES } else { flags::RECORD_VALUE_NODES };
@@ -272,6 +280,7 @@ impl PostingNumbers {
         let guards = entries().flat_map(|entry| entry.guards.iter().copied()).chain(branch_points.iter().copied());
         let guards = guards.chain(keyed_joins().flat_map(|join| join.extra_operands.iter().copied()));
         let guards = guards.chain(postings.operands.iter().copied());
+        let guards = guards.chain(postings.group_contexts.iter().map(|node| existence_key(*node)));
         let (guard_nodes, guard_probes): (Vec<u64>, Vec<u64>) = guards.partition(|key| is_existence(*key));
         let mut guard_nodes: Vec<TrieNode> = guard_nodes.into_iter().map(node_of).collect();
         guard_nodes.sort_unstable();

@@ -316,6 +316,11 @@ impl Inverted {
         let index = SegmentReader::new(segment, &substrings);
         let mut budget = Budget::new(self.settings.cost_limit, 1);
         walker.walk(&index, document, &symbols, &mut budget);
-        walker.is_overrun || decide::is_candidate(&index, &walker, row)
+        if walker.is_overrun || !index.view.signature_of(row).is_grouped {
+            return walker.is_overrun || decide::is_candidate(&index, &walker, row);
+        }
+        let mut buffers = DeciderBuffers::default();
+        Decider::new(&index, &walker, document, &symbols, &mut buffers, &mut budget, Vec::new()).decide_groups();
+        buffers.has_passed_group(row)
     }
 }

@@ -1,7 +1,7 @@
 //! Matchers find the subscriptions of a snapshot that a document satisfies.
 //!
 //! [`Inverted`] is the default. It walks the document (`walk/`), and decides the candidates (`decide/`) with the help
-//! of `structural/`, `columnar/` and `verify.rs`. [`Routing`] is a variant that stops at the first match for each
+//! of `groups/`, `structural/`, `columnar/` and `verify.rs`. [`Routing`] is a variant that stops at the first match for each
 //! target. [`naive`] evaluates every filter, and is the oracle for all other matchers.
 //!
 //! Every matcher returns [`Matches`]; a matcher in another crate builds them with a [`MatchCollector`].
@@ -12,6 +12,7 @@ mod bit_set;
 mod collector;
 mod columnar;
 mod decide;
+mod groups;
 mod inverted;
 pub mod naive;
 mod node_conditions;

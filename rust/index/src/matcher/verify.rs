@@ -255,8 +255,8 @@ impl<'a> DepthFirstSearch<'a, '_> {
 /// A [`Verifier`] that is created on first use. Most documents need none, and for a small document its creation is a
 /// large part of the match.
 pub(super) struct LazyVerifier<'a> {
-    document: &'a Document,
-    symbols: &'a DocumentSymbols,
+    pub(super) document: &'a Document,
+    pub(super) symbols: &'a DocumentSymbols,
     verifier: std::cell::OnceCell<Box<Verifier<'a>>>,
 }
 

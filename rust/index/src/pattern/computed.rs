@@ -81,10 +81,9 @@ pub(crate) fn computed_slots(query: &Query<'_>, expr: ExprId) -> Option<u64> {
     Some(collector.slots)
 }
 
-/// The union of [`computed_slots`] over all expressions that the query compares with a constant.
-pub(crate) fn all_computed_slots(query: &Query<'_>) -> u64 {
-    let compared = (0..query.cells.len() as u32).filter_map(|id| compared(query, id));
-    compared.filter_map(|expr| computed_slots(query, expr)).fold(0, |all, slots| all | slots)
+/// The [`computed_slots`] of the expression that a cell compares with a constant, or 0 if there is none.
+pub(crate) fn compared_computed_slots(query: &Query<'_>, id: u32) -> u64 {
+    compared(query, id).and_then(|expr| computed_slots(query, expr)).unwrap_or(0)
 }
 
 /// If a cell compares an expression with a constant, or searches it for one, returns that expression.

@@ -12,12 +12,13 @@
 pub(crate) mod access;
 mod circuit;
 mod computed;
+pub(crate) mod conditions;
 mod derive;
 mod dnf;
 
 pub(crate) use circuit::Circuit;
 pub use computed::ComputedValue;
-pub(crate) use computed::all_computed_slots;
+pub(crate) use computed::compared_computed_slots;
 
 use crate::paths::{LinearPath, implies};
 use sardonyx_query::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, Query};
@@ -53,6 +54,20 @@ impl AtomTest {
         };
         let single = slots.is_empty().then_some(self);
         single.into_iter().chain(slots.map(if are_numbers { AtomTest::NumberEqual } else { AtomTest::StringEqual }))
+    }
+
+    /// The slots of its constants.
+    pub(crate) fn slots(self) -> std::ops::Range<u32> {
+        match self {
+            AtomTest::Exists => 0..0,
+            AtomTest::OneOf(first, end, _) => first..end,
+            AtomTest::StringEqual(slot)
+            | AtomTest::NumberEqual(slot)
+            | AtomTest::Unequal(slot)
+            | AtomTest::Contains(slot)
+            | AtomTest::StartsWith(slot)
+            | AtomTest::Range(_, slot) => slot..slot + 1,
+        }
     }
 
     /// Whether the test is equivalent to a hit of a single posting.
@@ -138,33 +153,23 @@ pub(crate) fn constant_class(constant: ConstantRef<'_>) -> u64 {
     }
 }
 
-/// The bit set of the slots, modulo 64, whose numbers are compared with a `count`. The [`constant_class`] of any other
+/// The bit set of the slots, modulo 64, whose numbers a cell compares with a `count`. The [`constant_class`] of any other
 /// number cannot change a pattern.
-pub(crate) fn count_limit_slots(query: &Query<'_>) -> u64 {
+pub(crate) fn count_limit_slots(query: &Query<'_>, id: u32) -> u64 {
     let slot_bit = |count, limit| match (query.call(count), query.expr(limit)) {
         (Some(Function::Count), Expr::NumberConstant(slot)) => 1 << (slot % u64::BITS),
         _ => 0,
     };
-    (0..query.cells.len() as u32).fold(0, |slots, id| match query.as_expr(id) {
-        Some(Expr::Compare(_, a, b)) => slots | slot_bit(a, b) | slot_bit(b, a),
-        _ => slots,
-    })
+    match query.as_expr(id) {
+        Some(Expr::Compare(_, a, b)) => slot_bit(a, b) | slot_bit(b, a),
+        _ => 0,
+    }
 }
 
-/// Whether the query calls a function whose pattern may depend on [`constant_class`].
-pub(crate) fn depends_on_constants(query: &Query<'_>) -> bool {
-    (0..query.cells.len() as u32).any(|id| {
-        query.call(id).is_some_and(|function| {
-            matches!(
-                function,
-                Function::Contains
-                    | Function::StartsWith
-                    | Function::String
-                    | Function::NormalizeSpace
-                    | Function::Count
-            )
-        })
-    })
+/// Whether a cell calls a function whose pattern may depend on [`constant_class`].
+pub(crate) fn depends_on_constants(query: &Query<'_>, id: u32) -> bool {
+    use Function::{Contains, Count, NormalizeSpace, StartsWith, String};
+    matches!(query.call(id), Some(Contains | StartsWith | String | NormalizeSpace | Count))
 }
 
 impl Pattern {

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The version of the compiled filters. Raise it with every change to sections, cells, normalisation or the choice of
 /// access predicates. Files with a lower version are recompiled when they are loaded.
-pub const LAYOUT: u64 = 6;
+pub const LAYOUT: u64 = 7;
 const HEAD_BYTES: usize = HEADER_BYTES + Section::ALL.len() * 16;
 const _: () = assert!(HEAD_BYTES.is_multiple_of(8));
 
@@ -98,6 +98,20 @@ sections! {
     Gates,
     /// The postings that the gates test, row by row (u32).
     Operands,
+    /// The context paths that have groups. `groups.rs` describes the sections from here to `TestConstants`.
+    GroupContexts,
+    GroupKeys,
+    GroupKeyCodes,
+    Groups,
+    GroupMembers,
+    GroupColumns,
+    GroupTerms,
+    GroupData,
+    Subjects,
+    SubjectCells,
+    SubjectConstants,
+    SubjectTests,
+    TestConstants,
     /// A file's catalog of subscriptions. It is the last section, and is empty in an image on the heap.
     Attachment,
 }
@@ -189,6 +203,11 @@ impl Image {
     /// The name and the size in bytes of each section.
     pub fn sizes(&self) -> Vec<(&'static str, usize)> {
         Section::ALL.iter().map(|section| (section.name(), self.table[*section as usize].1)).collect()
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self, section: Section) -> bool {
+        self.table[section as usize].1 == 0
     }
 
     /// Borrows a section as a slice of the type with which it was written.

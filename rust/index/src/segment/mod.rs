@@ -8,6 +8,7 @@ pub(crate) mod computed;
 pub(crate) mod constants;
 pub(crate) mod error;
 pub mod file;
+pub(crate) mod groups;
 pub mod image;
 pub(crate) mod labels;
 mod mmap;
@@ -19,11 +20,13 @@ pub(crate) mod zones;
 use crate::bytes::{Malformed, Read};
 use crate::paths::{Edge, Trie};
 use crate::pattern::access::access_predicates;
-use crate::pattern::{Atom, Pattern};
+use crate::pattern::conditions::Conjuncts;
+use crate::pattern::{Atom, AtomTest, Pattern};
 use bytemuck::{Pod, Zeroable};
 use computed::ComputedValues;
 use constants::{ConstantSlice, EncodedConstant, StoredConstant};
 use foldhash::fast::RandomState;
+use groups::{Groups, SearcherCache};
 use hashbrown::HashMap;
 use image::{Image, Section};
 use labels::bindings;
@@ -55,9 +58,9 @@ pub(crate) struct SignatureRecord {
     pub(crate) slots: u32,
     /// [`NO_ZONES`] if the signature has no zones.
     pub(crate) zone: u32,
-    /// A position in [`access_predicates`], or [`NO_ACCESS`].
+    /// A position in [`access_predicates`], or [`NO_ACCESS`]. With [`GROUPED`], it is a slot instead.
     pub(crate) access_number: u16,
-    /// A combination of [`PLAIN`], [`NARROW`] and [`LOOKED_UP`].
+    /// A combination of [`PLAIN`], [`NARROW`], [`LOOKED_UP`], [`GROUPED`] and [`INEXACT_MEMBERS`].
     pub(crate) flags: u16,
 }
 
@@ -69,6 +72,12 @@ pub(crate) const NARROW: u16 = 2;
 
 /// See [`Signature::is_looked_up`].
 pub(crate) const LOOKED_UP: u16 = 4;
+
+/// See [`Signature::is_grouped`].
+pub(crate) const GROUPED: u16 = 8;
+
+/// See [`Signature::has_inexact_members`].
+pub(crate) const INEXACT_MEMBERS: u16 = 16;
 
 /// The signature has no access predicate, so its rows are candidates for every document.
 pub(crate) const NO_ACCESS: u16 = 0xFFFF;
@@ -86,8 +95,12 @@ pub struct Signature {
     /// The number of constants in each row.
     pub slots: u32,
     /// The position of the access predicate among those that the pattern offers. With `None`, the rows are candidates
-    /// for every document.
+    /// for every document. If the signature is grouped, this is the slot of the first constant of its key.
     pub access: Option<u32>,
+    /// Whether the rows are members of groups, and therefore in no posting.
+    pub is_grouped: bool,
+    /// Whether the rows are grouped, but have a condition that no column decides.
+    pub has_inexact_members: bool,
     /// Whether the normal form only compares paths with constants and uses no positions, so that verification can try a
     /// depth-first search before the evaluator.
     pub plain: bool,
@@ -129,6 +142,7 @@ pub struct Segment {
     /// The distinct sets of namespace bindings, each encoded as one string (`labels.rs`).
     prefixes: Vec<Box<str>>,
     pub(crate) tables: TableCache,
+    pub(crate) searchers: SearcherCache,
     /// Finds signatures by a hash of their expression. Used only for warnings about slow filters.
     forms: OnceLock<FormIndex>,
     has_long_number: OnceLock<bool>,
@@ -153,6 +167,7 @@ impl Segment {
             stream_numbers: OnceLock::new(),
             prefixes,
             tables: TableCache::default(),
+            searchers: SearcherCache::default(),
             forms: OnceLock::new(),
             has_long_number: OnceLock::new(),
         })
@@ -295,6 +310,16 @@ impl Segment {
         }
     }
 
+    #[inline]
+    pub(crate) fn has_groups(&self) -> bool {
+        !self.image.is_empty(Section::Groups)
+    }
+
+    #[inline]
+    pub(crate) fn groups(&self) -> Groups<'_> {
+        Groups::read(&self.image, &self.searchers)
+    }
+
     /// How the signature's circuit decides candidates, or `None` if there is no circuit.
     pub fn circuit_mode(&self, signature: &Signature) -> Option<CircuitMode> {
         let circuit = self.circuits().of(signature.number)?;
@@ -307,7 +332,8 @@ impl Segment {
 
     /// The number of rows without an access predicate, which are candidates for every document.
     pub fn always_row_count(&self) -> u32 {
-        self.predicates().always_runs.iter().map(|run| run.rows().len() as u32).sum()
+        let posted: usize = self.predicates().always_runs.iter().map(|run| run.rows().len()).sum();
+        (posted + self.groups().always_row_count()) as u32
     }
 
     #[inline(always)]
@@ -369,6 +395,11 @@ impl<'a> SegmentView<'a> {
         self.strings.get(number)
     }
 
+    #[inline]
+    pub(crate) fn strings(&self) -> Strings<'a> {
+        self.strings
+    }
+
     /// The number of the string constant that equals `value`. A value longer than every constant is not even hashed.
     #[inline]
     pub fn find_string(&self, value: &str) -> Option<u32> {
@@ -421,6 +452,8 @@ impl<'a> SegmentView<'a> {
             rows: record.row..next.row,
             slots: record.slots,
             access: (record.access_number != NO_ACCESS).then_some(u32::from(record.access_number)),
+            is_grouped: record.flags & GROUPED != 0,
+            has_inexact_members: record.flags & INEXACT_MEMBERS != 0,
             plain: record.flags & PLAIN != 0,
             is_looked_up: record.flags & LOOKED_UP != 0,
             root: record.root,
@@ -433,6 +466,11 @@ impl<'a> SegmentView<'a> {
 
     pub fn signature_of(&self, row: u32) -> Signature {
         self.signature((self.records.partition_point(|record| record.row <= row) - 1) as u32)
+    }
+
+    /// The cells of all signatures.
+    pub(crate) fn cells(&self) -> &'a [Cell] {
+        self.cells
     }
 
     /// The expression as written. Its `cells` are those of the whole segment.
@@ -454,8 +492,24 @@ impl<'a> SegmentView<'a> {
 
     /// The atoms of the signature's access predicate, given its pattern. Empty if it has no access predicate.
     pub fn access<'p>(&self, signature: &Signature, pattern: &'p Pattern) -> impl Iterator<Item = &'p Atom> + use<'p> {
-        let access = signature.access.and_then(|number| access_predicates(pattern).into_iter().nth(number as usize));
+        let mut offered = access_predicates(pattern).into_iter();
+        let access = signature.access.and_then(|number| match signature.is_grouped {
+            true => offered.find(|access| access.atoms.iter().any(|atom| atom.test.slots().contains(&number))),
+            false => offered.nth(number as usize),
+        });
         access.into_iter().flat_map(|access| access.atoms)
+    }
+
+    /// Prints the alternatives under which the row with these constants is found, for explanations. A grouped row without
+    /// a key is found by its context path.
+    pub fn access_texts(&self, signature: &Signature, constants: &[ConstantRef<'_>], symbols: &Symbols) -> Vec<String> {
+        let query = self.query(signature);
+        let mut atoms: Vec<Atom> = self.access(signature, &self.pattern(signature, constants)).cloned().collect();
+        if atoms.is_empty() && signature.is_grouped {
+            let path = Some(Conjuncts::of(&query).context).filter(|path| !path.edges.is_empty());
+            atoms.extend(path.map(|path| Atom { path, value: None, test: AtomTest::Exists }));
+        }
+        atoms.iter().map(|atom| atom.text(query, symbols, constants)).collect()
     }
 
     /// All constants of a signature, column by column.
@@ -488,7 +542,11 @@ impl<'a> SegmentView<'a> {
     /// A decoded constant.
     #[inline]
     pub fn constant(&self, signature: &Signature, row: u32, slot: u32) -> ConstantRef<'a> {
-        let value = self.value(signature, row, slot);
+        self.decode(self.value(signature, row, slot))
+    }
+
+    #[inline]
+    pub(crate) fn decode(&self, value: StoredConstant) -> ConstantRef<'a> {
         match value.as_string() {
             Some(string) => ConstantRef::String(self.strings.get(string)),
             None => ConstantRef::Number(value.as_number()),

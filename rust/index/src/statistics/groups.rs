@@ -35,16 +35,13 @@ pub fn largest_groups(snapshot: &Snapshot, limit: usize) -> Vec<SignatureSummary
 
 fn summarise(segment: &Segment, signature: &Signature) -> SignatureSummary {
     let view = segment.view();
-    let query = view.query(signature);
     let mut constants = Vec::new();
     view.constants(signature, signature.rows.start, &mut constants);
-    let pattern = view.pattern(signature, &constants);
-    let access = view.access(signature, &pattern);
     SignatureSummary {
         rows: signature.rows.len() as u32,
         subscriptions: view.subscriptions_of_rows(signature.rows.clone()).len() as u32,
         constants: signature.slots,
         query: query_text(view.source(signature), &constants, segment.symbols(), None),
-        access: access.map(|atom| atom.text(query, segment.symbols(), &constants)).collect(),
+        access: view.access_texts(signature, &constants, segment.symbols()),
     }
 }

@@ -14,7 +14,7 @@ pub struct Memory {
     /// Images in mapped files, whose pages processes share and the system may evict.
     pub mapped: usize,
     pub heap: usize,
-    /// Data derived for columnar evaluation, outside the images.
+    /// Data derived for columnar evaluation and for groups, outside the images.
     pub tables: usize,
     pub tombstones: usize,
 }
@@ -27,7 +27,7 @@ impl Memory {
             let sizes = image.sizes();
             memory.layout += image.byte_count() - sizes.iter().map(|(_, bytes)| bytes).sum::<usize>();
             *if image.is_mapped() { &mut memory.mapped } else { &mut memory.heap } += image.byte_count();
-            memory.tables += entry.segment.tables.memory_bytes();
+            memory.tables += entry.segment.tables.memory_bytes() + entry.segment.searchers.memory_bytes();
             memory.tombstones += entry.removed.memory_bytes();
             if memory.sections.is_empty() {
                 memory.sections = sizes.iter().map(|(name, _)| (snake_case(name), 0)).collect();

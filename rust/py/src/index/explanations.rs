@@ -8,7 +8,6 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Locator, Source};
 use sardonyx_index::matcher::Inverted;
-use sardonyx_index::pattern::Atom;
 use sardonyx_index::{CircuitMode, Filter, Snapshot};
 use sardonyx_query::describe::clauses::{Clause, explain_clauses};
 use sardonyx_query::eval::Evaluator;
@@ -126,8 +125,7 @@ fn explain_filter(
     let mut evaluator = Evaluator::new(document, &symbols, cost_limit);
     let prefixes = segment.prefixes_of(subscription);
     let (held, clauses) = explain_clauses(&mut evaluator, query, constants, segment.symbols(), Some(&prefixes))?;
-    let pattern = segment.view().pattern(signature, constants);
-    let atoms: Vec<&Atom> = segment.view().access(signature, &pattern).collect();
+    let access = segment.view().access_texts(signature, constants, segment.symbols());
     let wanted = segment.stream_of(subscription);
     let stream_matched =
         wanted == sardonyx_index::ANY_STREAM || stream.and_then(|name| segment.stream_number(name)) == Some(wanted);
@@ -135,15 +133,16 @@ fn explain_filter(
     Ok(Explained {
         matched: held && stream_matched,
         query: query_text(query, constants, segment.symbols(), Some(&prefixes)),
-        access: {
-            let texts =
-                atoms.iter().map(|atom| atom.text(segment.view().query(signature), segment.symbols(), constants));
-            texts.map(|text| with_prefixes(text, &prefixes)).collect()
+        access: access.into_iter().map(|text| with_prefixes(text, &prefixes)).collect(),
+        evaluation: match (signature.is_grouped, segment.circuit_mode(signature)) {
+            (true, _) if signature.has_inexact_members => {
+                Some("evaluated only if it passes the conditions that it shares with others")
+            }
+            (true, _) => Some("decided condition by condition, together with other filters"),
+            (_, Some(CircuitMode::Decides)) => Some("decided by where the index finds its conditions"),
+            (_, Some(CircuitMode::Evaluates)) => Some("evaluated only where the index finds its conditions"),
+            (_, None) => None,
         },
-        evaluation: segment.circuit_mode(signature).map(|locating| match locating {
-            CircuitMode::Decides => "decided by where the index finds its conditions",
-            CircuitMode::Evaluates => "evaluated only where the index finds its conditions",
-        }),
         candidate: inverted.is_candidate(segment, document, *row),
         stream_matched,
         clauses: clauses

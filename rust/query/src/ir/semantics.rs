@@ -116,12 +116,12 @@ pub fn is_positional_list(query: Query<'_>, predicates: ListId) -> bool {
 }
 
 /// Larger expressions go straight to the exact evaluator, which does not recurse over steps.
-const MAX_PLAIN_CELLS: usize = 512;
+pub const MAX_PLAIN_CELLS: usize = 512;
 
-/// Whether an expression can be verified node by node, depth first: it compares paths with constants, and has no
-/// positions. All cells are its own.
-pub fn is_plain(query: Query<'_>) -> bool {
-    let is_known = |id: u32| match query.as_expr(id) {
+/// Whether a cell may be part of an expression that is verified node by node, depth first. Such an expression compares
+/// paths with constants, has no positions, and has at most [`MAX_PLAIN_CELLS`].
+pub fn is_plain_cell(query: Query<'_>, id: u32) -> bool {
+    match query.as_expr(id) {
         None => query.as_step(id).is_none_or(|step| !is_positional_list(query, step.predicates)),
         Some(Expr::Path(start, _)) => !matches!(start, PathStart::Expr(_)),
         Some(Expr::Call(function, _)) => {
@@ -133,8 +133,7 @@ pub fn is_plain(query: Query<'_>) -> bool {
             expr,
             Expr::And(..) | Expr::Or(..) | Expr::Union(..) | Expr::StringConstant(_) | Expr::NumberConstant(_)
         ),
-    };
-    query.cells.len() <= MAX_PLAIN_CELLS && (0..query.cells.len() as u32).all(is_known)
+    }
 }
 
 /// Whether an expression reads nothing of the document but the name of the context node.

@@ -8,9 +8,9 @@ macro_rules! numbered {
         #[repr(u8)]
         pub enum $name { $($(#[$item_meta])* $item),* }
         impl $name {
-            // Compiles to a range check: the numbers are the discriminants.
+            /// The variant with this discriminant. It compiles to a range check, and panics for any other number.
             #[inline]
-            pub(crate) fn from_u8(number: u8) -> $name {
+            pub fn from_u8(number: u8) -> $name {
                 match number {
                     $(number if number == $name::$item as u8 => $name::$item,)*
                     _ => panic!(concat!("no ", stringify!($name), " of number {}"), number),

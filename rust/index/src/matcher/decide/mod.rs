@@ -10,6 +10,8 @@
 //! 5. Columnar evaluation takes the signatures that still have many candidates.
 //! 6. Verification evaluates the remaining rows one by one.
 //!
+//! The members of groups are in no posting. Their columns stand in for stages 1 to 4 (`group_stage.rs`).
+//!
 //! A run that passes stage 1 without a decision is *queued* for stages 2 and 3. The rows that these leave are
 //! *deferred* to stages 4 to 6. A row that exceeds its allowance there is *postponed*, and `matcher/postponed.rs`
 //! retries it after all segments.
@@ -22,12 +24,14 @@
 
 mod circuit_stage;
 mod circuits;
+mod group_stage;
 mod hit_verdicts;
 mod quick_stage;
 mod run_order;
 
 use super::bit_set::BitSet;
 use super::columnar::{ColumnarEvaluator, CommonResults};
+use super::groups::GroupMatcher;
 use super::results::append;
 use super::routing::TargetTally;
 use super::structural::checks::BoundCheck;
@@ -59,7 +63,7 @@ pub struct RowCounts {
     /// Runs that a guard or a structural join rejected. A run with checks is tested row by row, and counts once for
     /// each rejected row. Rejected rows do not count as candidates.
     pub guarded: u64,
-    /// Candidates decided without evaluation, by postings, structural joins or circuits.
+    /// Candidates decided without evaluation, by postings, groups, structural joins or circuits.
     pub decided: u64,
     /// Candidates decided by columnar evaluation.
     pub columnar: u64,
@@ -173,6 +177,7 @@ impl GuardVerdict {
 pub(super) struct DeciderBuffers {
     joiner: JoinRunner,
     circuit_runner: CircuitRunner,
+    group_matcher: GroupMatcher,
     hit_lookup: HitLookup,
     rows_seen: BitSet,
     columnar_evaluator: ColumnarEvaluator,
@@ -186,6 +191,7 @@ impl DeciderBuffers {
         self.rows_seen.memory_bytes()
             + self.joiner.memory_bytes()
             + self.circuit_runner.memory_bytes()
+            + self.group_matcher.memory_bytes()
             + self.hit_lookup.memory_bytes()
             + self.columnar_evaluator.memory_bytes()
     }
@@ -304,6 +310,9 @@ impl<'a> Decider<'a> {
         // The walk has already accepted the rows that need nothing but the hit of their posting.
         self.decisions.rows.candidates += walker.found.rows;
         self.decisions.rows.decided += walker.found.rows;
+        if self.segment.has_groups() {
+            self.decide_groups();
+        }
         let mut queued = QueuedRuns::default();
         // Adjacent entries of a range list are usually adjacent rows, so collect them and look up their subscriptions
         // once.

@@ -185,6 +185,13 @@ impl<'a> DocumentHits<'a> {
         })
     }
 
+    /// The nodes of a posting, which are not in document order.
+    pub(crate) fn nodes(self, posting: Posting) -> impl Iterator<Item = NodeId> {
+        let entry = move |at: u32| self.hit_nodes.nodes.get(at as usize);
+        let chain = move |list: &NodeList| std::iter::successors(entry(list.first), move |(_, next)| entry(*next));
+        self.lists_of(posting).flat_map(chain).map(|(node, _)| *node)
+    }
+
     /// Whether `visit` returns true for any node of a posting. The nodes are not in document order.
     #[inline]
     pub(crate) fn any(self, posting: Posting, mut visit: impl FnMut(NodeId) -> bool) -> bool {

@@ -183,6 +183,7 @@ impl PostingCache {
         self.is_unguarded = index.targets.is_some()
             && predicates.guards.is_empty()
             && predicates.guard_lists.is_empty()
+            && !index.segment.has_groups()
             && index.segment.circuits().records.is_empty();
         for posting in postings {
             let runs = predicates.runs(posting);

@@ -19,7 +19,6 @@ use hashbrown::{HashMap, HashSet};
 use sardonyx_query::ir::cells::{CompareOp, ConstantRef, Query};
 use sardonyx_query::ir::symbols::SymbolTable as _;
 use std::hash::BuildHasher;
-use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// A pseudo-form that stands for all rare forms together.
@@ -64,6 +63,10 @@ impl FormIndex {
                 false => EvaluationNeed::Always,
             };
             evaluated[run.signature as usize] = run_need.max(evaluated[run.signature as usize]);
+        }
+        if segment.has_groups() {
+            let inexact = (0..view.signature_count()).filter(|number| view.signature(*number).has_inexact_members);
+            inexact.for_each(|number| evaluated[number as usize] = EvaluationNeed::Always);
         }
         let (mut forms, mut cell_hashes) = (FormIndex::default(), Vec::<u64>::new());
         for (number, evaluated) in (0..).zip(evaluated).filter(|(_, evaluated)| *evaluated != EvaluationNeed::Never) {
@@ -178,7 +181,7 @@ impl Segment {
         for Exclusion { atom, .. } in exclusions.iter().filter(|exclusion| !exclusion.context.is_unique()) {
             let path = self.hash_of_paths(std::iter::once(atom));
             alternatives.extend(key.alternatives.iter().map(|(base, slots)| {
-                let slots = slots.iter().copied().chain(slots_of(atom.test));
+                let slots = slots.iter().copied().chain(atom.test.slots());
                 (FixedState::default().hash_one((base, path)), slots.collect())
             }));
         }
@@ -264,7 +267,7 @@ fn is_selective<'p>(atom: &Atom, mut others: impl Iterator<Item = &'p Atom>) -> 
 /// Lists the slots that a conjunction of atoms tests, once for each choice of one member from each list of constants.
 fn combinations<'p>(atoms: impl Iterator<Item = &'p Atom>) -> Vec<Vec<u32>> {
     let mut alternatives: Vec<Vec<u32>> = vec![Vec::new()];
-    for slots in atoms.map(|atom| slots_of(atom.test)) {
+    for slots in atoms.map(|atom| atom.test.slots()) {
         if slots.len() > 1 && (alternatives.len() == 1 || alternatives.len() * slots.len() <= MAX_COMBINATIONS) {
             let extended = |alternative: &[u32], slot: u32| [alternative, &[slot]].concat();
             alternatives = alternatives
@@ -276,17 +279,4 @@ fn combinations<'p>(atoms: impl Iterator<Item = &'p Atom>) -> Vec<Vec<u32>> {
         }
     }
     alternatives
-}
-
-fn slots_of(test: AtomTest) -> Range<u32> {
-    match test {
-        AtomTest::Exists => 0..0,
-        AtomTest::OneOf(first, end, _) => first..end,
-        AtomTest::StringEqual(slot)
-        | AtomTest::NumberEqual(slot)
-        | AtomTest::Unequal(slot)
-        | AtomTest::Contains(slot)
-        | AtomTest::StartsWith(slot)
-        | AtomTest::Range(_, slot) => slot..slot + 1,
-    }
 }
