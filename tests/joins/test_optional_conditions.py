@@ -98,6 +98,33 @@ def test_a_costly_threshold_fails_alone() -> None:
     assert letters == [("0", "cost_limit")] * 2
 
 
+@pytest.mark.parametrize("guard", ["[rush]", "[count(line) < 50]", "[id = '2']", "[id = ('2', '3')]", "[id != '1']"])
+@pytest.mark.parametrize(
+    "costly",
+    [
+        "[count(line[contains(.., concat(., 'x'))]) > 1]",
+        "[line[sum(preceding-sibling::line) < 0]]",
+        "[count(for $i in 1 to 900000 return id) = 7]",
+    ],
+)
+def test_a_condition_guards_a_costly_one_after_it(guard: str, costly: str) -> None:
+    rule = "/call[id->a] NOT FOLLOWED BY{a = b, 1 h} /order#[id->b]"
+    settings = BrokerSettings(threads=1, limits=Limits(cost_limit=200_000))
+    broker = broker_of((rule.replace("#", block) for block in ("", guard + costly)), settings)
+    order = document(1, "order", "".join(f"<line>{number}</line>" for number in range(900)))
+    assert not broker.publish_many([document(0, "call"), order]).dead_letters
+    assert notified(broker) == [1]
+
+
+@pytest.mark.parametrize("having", ["count() > 5", "avg(v) > 5"])
+def test_totals_with_an_optional_equality_get_no_warning(having: str) -> None:
+    blocks = ["", *(f"[city = 'c{number}']" for number in range(300))]
+    rows = [(block or "all", f"/order{block}[value->v] GROUP{{1 h}} HAVING {having}", "xscl") for block in blocks]
+    report = Broker(SETTINGS).register_many(rows)
+    assert not report.refused
+    assert not report.warnings
+
+
 @pytest.mark.parametrize("condition", ["f# > 5", "f# = ('7', '8')", "f# = '7'", "f#"])
 def test_more_fields_than_a_node_has_tests(condition: str) -> None:
     random = Random(1)

@@ -67,12 +67,10 @@ pub(super) fn search<'d>(
     let document = published.document;
     let (path_cache, read_nodes, roots, verbatim_cache) = Default::default();
     // Tests have a budget of their own, since the filters may have used up theirs.
-    let tests = TestSearch::new(
-        population,
-        (document, symbols),
-        measures,
-        (limit, limit / (2 * buffers.targets.len() as u64 + 1)),
-    );
+    let pattern_nodes = buffers.targets.iter().map(|target| &population.parts().pattern_nodes[target.pattern_node]);
+    let test_count: usize = pattern_nodes.map(|node| node.test_operands().len().max(1)).sum();
+    let tests =
+        TestSearch::new(population, (document, symbols), measures, (limit, limit / (2 * test_count as u64 + 1)));
     let mut search = DocumentSearch {
         population,
         document,

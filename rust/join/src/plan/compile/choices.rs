@@ -3,6 +3,9 @@
 //! Every choice gives the same answers. A conjunct normally becomes a test, so that all subscribers of a skeleton share
 //! its nodes. The exception is an equality that every subscriber has, such as `customer = 'c7'`. A node has only one
 //! customer, so it is still stored once, and the nodes of different customers never meet in a join.
+//!
+//! Tests are evaluated independently of each other. A conjunct that is written before a costly one may be there to *guard*
+//! it, as in `[count(line) < 50][…]`, so it either stays in the structure or shares one test with the costly conjunct.
 
 use crate::collections::persistent::SharedMap;
 use crate::plan::patterns::conjuncts::{Conjunct, Constants, DividedPath, Field};
@@ -52,6 +55,21 @@ fn is_sole_equality(path: &DividedPath, conjunct: &Conjunct) -> bool {
     conjunct.constants == Constants::Equalities && path.conjuncts.iter().filter(is_equality).count() == 1
 }
 
+/// Returns the choice that keeps a costly conjunct behind its guards, or `None` if the usual choice does that.
+fn choice_for_guards(path: &DividedPath, position: usize) -> Option<Choice> {
+    let suits_structure = |conjunct: &Conjunct| {
+        !conjunct.may_be_costly && matches!(conjunct.constants, Constants::None | Constants::Equalities)
+    };
+    let conjunct = &path.conjuncts[position];
+    if path.conjuncts[position + 1..].iter().any(|later| later.may_be_costly) {
+        return Some(if suits_structure(conjunct) { Choice::Structure } else { Choice::Remainder });
+    }
+    let guards = &path.conjuncts[..position];
+    // The conjuncts of a structure are sorted, so a costly equality could come before its guards there.
+    let needs_remainder = conjunct.constants == Constants::Equalities || !guards.iter().all(suits_structure);
+    (conjunct.may_be_costly && !guards.is_empty() && needs_remainder).then_some(Choice::Remainder)
+}
+
 impl SkeletonHistory {
     /// Whether a subscriber without any condition would change nothing.
     pub(super) fn requires_nothing(&self) -> bool {
@@ -63,16 +81,19 @@ impl SkeletonHistory {
     }
 
     /// Records a path, and returns the choice for each conjunct. The `saved` choices of a restored subscription prevail.
+    ///
+    /// A general `HAVING` is evaluated for each variant of a test, so with `has_general_having` all equalities are kept.
     pub(super) fn add(
         &mut self,
         paths: &mut Paths,
         path: &DividedPath,
+        has_general_having: bool,
         saved: &mut impl Iterator<Item = Choice>,
     ) -> Vec<Choice> {
         let mut choices = Vec::new();
         let mut kept_fields = Vec::new();
         for (position, conjunct) in path.conjuncts.iter().enumerate() {
-            let choice = saved.next().unwrap_or_else(|| self.choose(paths, path, position));
+            let choice = saved.next().unwrap_or_else(|| self.choose(paths, path, position, has_general_having));
             match test_key(paths, path, position, choice) {
                 Some(key) => self.add_test(paths, path, position, key),
                 None => kept_fields.extend(is_sole_equality(path, conjunct).then(|| conjunct.field.clone())),
@@ -108,9 +129,12 @@ impl SkeletonHistory {
         self.required_fields.as_ref().is_none_or(|fields| fields.contains(field))
     }
 
-    fn choose(&self, paths: &mut Paths, path: &DividedPath, position: usize) -> Choice {
+    fn choose(&self, paths: &mut Paths, path: &DividedPath, position: usize, has_general_having: bool) -> Choice {
+        if let Some(choice) = choice_for_guards(path, position) {
+            return choice;
+        }
         let conjunct = &path.conjuncts[position];
-        if is_sole_equality(path, conjunct) && self.is_required(&conjunct.field) {
+        if is_sole_equality(path, conjunct) && (has_general_having || self.is_required(&conjunct.field)) {
             return Choice::Structure;
         }
         if conjunct.constants == Constants::Equalities

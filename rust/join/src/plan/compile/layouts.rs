@@ -95,7 +95,7 @@ impl Population {
                 self.record_whole_path(blocks, node, context)?;
                 continue;
             }
-            let choices = self.choose(&path, skeleton, &mut saved);
+            let choices = self.choose(blocks, &path, skeleton, &mut saved);
             let open = self.open_path(blocks, node, &mut path, &choices, context)?;
             shared.open.extend(open.map(|open| (place, open)));
             all_choices.extend(choices);
@@ -135,11 +135,12 @@ impl Population {
 
     fn choose(
         &mut self,
+        blocks: &ReducedBlocks<'_>,
         path: &DividedPath,
         skeleton: PathId,
         saved: &mut impl Iterator<Item = Choice>,
     ) -> Vec<Choice> {
-        self.edit_history(skeleton, |history, paths| history.add(paths, path, saved))
+        self.edit_history(skeleton, |history, paths| history.add(paths, path, blocks.has_general_having(), saved))
     }
 
     /// Records a path that keeps all its conjuncts, so that later choices take it into account.
@@ -150,7 +151,7 @@ impl Population {
         context: &StaticContext<'_>,
     ) -> Result<(), XPathError> {
         if let Some((mut path, skeleton)) = self.divide(node, context)? {
-            self.choose(&path, skeleton, &mut std::iter::repeat(Choice::Structure));
+            self.choose(blocks, &path, skeleton, &mut std::iter::repeat(Choice::Structure));
             if blocks.has_general_having() {
                 self.claim_whole_block(node, &mut path, skeleton, context)?;
             }

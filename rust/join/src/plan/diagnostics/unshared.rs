@@ -6,6 +6,7 @@
 
 use crate::plan::conditions::{Condition, Form};
 use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceKind};
+use crate::plan::patterns::conjuncts::Constants;
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::patterns::selectivity::{hash_constant, selective_slots};
 use crate::plan::population::Population;
@@ -77,12 +78,17 @@ impl Population {
             .then(|| hash_of((self.hash_blocks(&subscription.steps).finish(), "quiet")))
     }
 
-    /// Whether a total is added up separately for its block once it may notify.
+    /// Whether a total is added up separately for its block once it may notify. Flags and equalities do not count, since
+    /// a node passes few of the blocks that differ only in them.
     pub fn is_added_up_separately(&self, subscription: &Subscription) -> bool {
         let last = &self.queries()[subscription.last_step()];
         let variants = &self.parts().variants;
-        let has_variant =
-            last.references.variants.iter().any(|id| !variants.tests[&variants[*id].operand].is_threshold());
+        let has_variant = last.references.variants.iter().map(|id| &variants[*id]).any(|variant| {
+            let condition = self.paths().get(variant.condition);
+            let constants = Constants::of(condition.query(), condition.parts().2);
+            !variants.tests[&variant.operand].is_threshold()
+                && !matches!(constants, Constants::None | Constants::Equalities)
+        });
         subscription.total.is_some() && (has_variant || (last.key.having().is_some() && !last.key.bounds.is_empty()))
     }
 

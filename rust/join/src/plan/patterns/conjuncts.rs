@@ -9,7 +9,7 @@ use super::paths::{CompiledPath, PathBounds, PathId, Paths, subexpression};
 use super::selectivity::{selective_slots, slots_below};
 use super::split::{TestContext, as_predicate, build_path, context_of, steps_of};
 use super::thresholds::thresholds_in_condition;
-use sardonyx_query::ir::cells::{Expr, ExprId, Function, PathStart, QueryBuilder, Step, Type};
+use sardonyx_query::ir::cells::{Axis, Constant, Expr, ExprId, Function, PathStart, Query, QueryBuilder, Step, Type};
 use sardonyx_query::syntax::xscl::ast::Reference;
 use smallvec::SmallVec;
 
@@ -35,12 +35,45 @@ pub(crate) enum Constants {
     Other,
 }
 
+impl Constants {
+    /// `constants` are those of `condition`, which has no cells of other expressions.
+    pub(crate) fn of(condition: Query<'_>, constants: &[Constant]) -> Constants {
+        let root = condition.root;
+        let thresholds = thresholds_in_condition(condition, constants);
+        let mut others = slots_below(condition, root);
+        others.retain(|slot| thresholds.iter().all(|threshold| threshold.slot != *slot));
+        let [required, listed] = [Some(0), None].map(|choice| selective_slots(condition, root, choice));
+        let searches_text = condition.call(root).is_some() && condition.facts(root).kind() == Type::Boolean;
+        if others.is_empty() {
+            Constants::None
+        } else if !others.iter().all(|slot| listed.contains(slot)) {
+            Constants::Other
+        } else if searches_text || required.len() < listed.len() {
+            Constants::Alternatives
+        } else {
+            Constants::Equalities
+        }
+    }
+}
+
+/// Whether a condition has a loop or leaves the subtree of its node, so that its cost may grow faster than the document.
+fn may_be_costly(condition: Query<'_>) -> bool {
+    let stays_below = |axis| {
+        matches!(axis, Axis::Child | Axis::Attribute | Axis::SelfAxis | Axis::Descendant | Axis::DescendantOrSelf)
+    };
+    (0..=condition.root).any(|id| {
+        matches!(condition.as_expr(id), Some(Expr::Bind(..) | Expr::Range(..) | Expr::Path(PathStart::Root, _)))
+            || condition.as_step(id).is_some_and(|step| !stays_below(step.axis))
+    })
+}
+
 /// One operand of `and` in a predicate, or a whole predicate.
 #[derive(Clone, Debug)]
 pub(crate) struct Conjunct {
     id: ExprId,
     pub(crate) field: Field,
     pub(crate) constants: Constants,
+    pub(crate) may_be_costly: bool,
     /// The bound of its threshold, if it has exactly one.
     pub(crate) bound: Option<i64>,
     /// The positions of its thresholds among the parameters of the path.
@@ -95,24 +128,19 @@ impl Conjunct {
             }),
             _ => None,
         };
-        let mut others = slots_below(condition, root);
-        others.retain(|slot| thresholds.iter().all(|threshold| threshold.slot != *slot));
-        let [required, listed] = [Some(0), None].map(|choice| selective_slots(condition, root, choice));
-        let searches_text = condition.call(root).is_some() && condition.facts(root).kind() == Type::Boolean;
-        let constants = if others.is_empty() {
-            Constants::None
-        } else if !others.iter().all(|slot| listed.contains(slot)) {
-            Constants::Other
-        } else if searches_text || required.len() < listed.len() {
-            Constants::Alternatives
-        } else {
-            Constants::Equalities
-        };
+        let constants = Constants::of(condition, &own.constants);
         let mut names: SmallVec<[u32; 2]> = condition.names().collect();
         names.sort_unstable();
         names.dedup();
         let parameters = slots_in_path.iter().filter_map(parameter_of).collect();
-        Conjunct { id, field: Field { context, names }, constants, bound, parameters }
+        Conjunct {
+            id,
+            field: Field { context, names },
+            constants,
+            may_be_costly: may_be_costly(condition),
+            bound,
+            parameters,
+        }
     }
 }
 
