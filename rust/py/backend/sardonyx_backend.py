@@ -36,6 +36,9 @@ __all__ = [
     "prepare_metadata_for_build_wheel",
 ]
 
+# maturin warns if pyproject.toml names any other backend.
+os.environ.setdefault("MATURIN_NO_MISSING_BUILD_BACKEND_WARNING", "1")
+
 _NOTICES = Path("LICENSE-crates.txt")
 _LICENCE_FILE = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|py|sh)$)", re.IGNORECASE)
 _INTRODUCTION = """\
