@@ -79,7 +79,7 @@ def test_a_long_number_hides_no_condition_and_is_warned_of_as_rounded():
 
 
 def test_a_condition_without_constants_is_decided_once_for_its_group():
-    broker, _ = registered("//s[not(@d)][@n != {n}]", 1000)
+    broker, _ = registered("//s[not(@d)][@n - {n} != 0]", 1000)
     assert matches(broker, "<r>" + "<s d='1' n='1'/>" * 100 + "</r>") == []
     assert [broker.stats()[name] for name in ("columnar_rows", "verified_rows")] == [1000, 0]
     assert matches(broker, "<r><s d='1' n='2'/><s n='1'/></r>") == [0, *range(2, 1000)]

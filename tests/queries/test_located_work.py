@@ -84,7 +84,7 @@ def test_common_words_with_rare_exclusions_are_decided_by_their_hits() -> None:
 def test_columns_compare_the_ages_that_go_with_one_word() -> None:
     form = "/i[sx:contains-words(t, 'w{}') and xs:dateTime(at) > current-dateTime() - xs:dayTimeDuration('P{}D')]"
     broker = Broker()
-    broker.register_many((str(n), form.format(n % 100, n + 1), "xpath3") for n in range(3_000))
+    broker.register_many((str(n), form.format(n % 1000, n + 1), "xpath3") for n in range(30_000))
     assert len(broker.match("<i><t>w7 news</t><at>9000-01-01T00:00:00Z</at></i>")) == 30
     assert broker.stats()["columnar_rows"] > 20
 

@@ -13,7 +13,7 @@ use sardonyx_query::library::{Atomic, cast, key};
 use smallvec::SmallVec;
 use std::ops::Range;
 
-/// A subject that contains constants is stored only if this many rows have it with the same constants.
+/// A subject is stored only if this many rows have it, with the same constants if it contains any.
 const MIN_SHARING_ROWS: u32 = 4;
 /// A subject that computes with its constants, such as `matches(text, ?)`, is stored with at most this many different
 /// ones. Each would be evaluated alone, whereas columnar evaluation searches for many patterns at once.
@@ -32,7 +32,7 @@ struct ClauseRange {
 struct KnownConjunct {
     preferred: ClauseRange,
     fallback: Option<ClauseRange>,
-    /// Whether it has an equality or a substring test, under which the postings could index its row.
+    /// Whether it has an equality or a substring test that is not negated, under which the postings could index its row.
     has_look_up: bool,
 }
 
@@ -236,6 +236,18 @@ impl Catalog {
         number
     }
 
+    /// Whether a conjunct reads a path that hardly any other row reads. A group would evaluate each such path, whereas
+    /// postings skip the rows whose paths a document lacks.
+    pub(super) fn reads_rare_path(&self, conjunct: u32) -> bool {
+        let KnownConjunct { preferred, fallback, .. } = &self.conjuncts[conjunct as usize];
+        let mut clauses = preferred.numbers.start..fallback.as_ref().unwrap_or(preferred).numbers.end;
+        let is_rare = |test| self.subject_of(test).sampled_rows < MIN_SHARING_ROWS;
+        clauses.any(|clause| {
+            let literals = &self.literals[self.clauses[clause as usize].clone()];
+            literals.iter().any(|literal| literal.test_number.is_some_and(is_rare))
+        })
+    }
+
     /// Replaces the content of `into` with the clauses of a row.
     pub(super) fn resolve(&self, builder: &SegmentBuilder, conjuncts: &[u32], row: u32, into: &mut RowConditions) {
         into.clauses.clear();
@@ -341,6 +353,9 @@ fn has_look_up(conjunct: Query<'_>) -> bool {
     let mut cells = Vec::new();
     let root = conjunct.extract(&mut cells);
     let query = Query { cells: &cells, root };
+    if query.call(root) == Some(Function::Not) {
+        return false;
+    }
     (0..=root).any(|id| match query.as_expr(id) {
         Some(Expr::Compare(CompareOp::Equal, _, constant)) => cells[constant as usize].slot().is_some(),
         Some(Expr::Call(function, _)) => matches!(function, Function::Contains | Function::StartsWith),

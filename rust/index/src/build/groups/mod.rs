@@ -90,6 +90,9 @@ impl GroupPlan {
             let weight = signature_rows.len() as f64 / counted.len() as f64;
             counted.for_each(|row| plan.catalog.count(builder, &plan.conjuncts[first..], row, weight));
         }
+        plan.signatures.retain(|grouped| {
+            !plan.conjuncts[grouped.conjuncts.clone()].iter().any(|conjunct| plan.catalog.reads_rare_path(*conjunct))
+        });
         plan.keep_cheaper_signatures(builder, rows, &context_rows);
         plan.drop_rare_contexts(rows);
         plan
