@@ -40,7 +40,7 @@ def test_answers_are_those_of_the_naive_matcher(count: int, tmp_path: Path) -> N
     matched = asked = grouped = 0
     for seed in range(count):
         pick = RandomPick(SEED * 1_000_003 + seed)
-        rows = searches(pick, pick.of((70, 200, 400)))
+        rows = searches(pick, pick.of((200, 400, 800)))
         broker, naive = populated(rows)
         if seed % 5 == 0:
             broker.save(tmp_path / "searches.sdx")
@@ -94,7 +94,7 @@ def test_a_small_budget_leaves_searches_undecided_but_none_wrong(count: int, cos
 def test_targets_are_those_of_the_naive_matcher(count: int) -> None:
     for seed in range(count):
         pick = RandomPick(SEED * 1_000_003 + seed)
-        broker, naive = populated(searches(pick, 100))
+        broker, naive = populated(searches(pick, 200))
         for payload in (search_forms.document(pick) for _ in range(6)):
             matches, errors = map(pa.record_batch, broker.index.route_batch(pa.array([payload], pa.binary())))
             targets = sorted(name[0] for name in matches["subscription_id"].to_pylist())
