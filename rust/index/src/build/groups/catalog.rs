@@ -66,7 +66,7 @@ pub(super) struct TestUse {
     pub(super) equal_pairs: f64,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct RowLiteral {
     pub(super) test: u32,
     pub(super) is_negated: bool,

@@ -17,7 +17,7 @@ use super::builder::SegmentBuilder;
 use super::live_rows::SignatureRows;
 use crate::paths::{Edge, LinearPath};
 use crate::pattern::conditions::{Conjunct, Conjuncts};
-use catalog::{Catalog, RowConditions};
+use catalog::{Catalog, RowConditions, RowLiteral};
 use costs::{GroupCost, RowCosts};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -168,7 +168,7 @@ impl GroupPlan {
     }
 
     /// Sets the cheapest key of a signature, which its first row chooses. Returns `None` if a row has fewer than two
-    /// clauses, so that a group would only repeat the work of a posting.
+    /// clauses, so that a group would only repeat the work of a posting, or if the postings can sort the rows.
     fn choose_key(
         &self,
         builder: &SegmentBuilder,
@@ -177,6 +177,9 @@ impl GroupPlan {
         context_rows: usize,
         conditions: &mut RowConditions,
     ) -> Option<Estimate> {
+        if rows.len() >= MIN_CONTEXT_ROWS && self.differ_in_one_bound(builder, grouped, rows, conditions) {
+            return None;
+        }
         let mut estimate = Estimate { key_test: None, alone: 0.0, grouped: GroupCost { own: 0.0, shared: 0.0 } };
         for (position, row) in sample(rows, ESTIMATED_ROWS).enumerate() {
             self.resolve(builder, grouped, row, conditions);
@@ -199,6 +202,38 @@ impl GroupPlan {
             grouped.is_exact &= conditions.is_exact;
         }
         Some(estimate)
+    }
+
+    /// Whether the sampled rows of a signature are equal apart from the constant of one order comparison. Postings find
+    /// the passing rows by a binary search then, whereas a group would scan all of them.
+    fn differ_in_one_bound(
+        &self,
+        builder: &SegmentBuilder,
+        grouped: &GroupedSignature,
+        rows: &[u32],
+        conditions: &mut RowConditions,
+    ) -> bool {
+        let mut literals_of = |row| -> Vec<RowLiteral> {
+            self.resolve(builder, grouped, row, conditions);
+            let required = conditions.clauses.iter().filter(|clause| !clause.is_implied);
+            required.flat_map(|clause| conditions.literals(clause)).copied().collect()
+        };
+        let first = literals_of(rows[0]);
+        let mut varying = None;
+        for row in sample(rows, ESTIMATED_ROWS).skip(1) {
+            let literals = literals_of(row);
+            if literals.len() != first.len() {
+                return false;
+            }
+            for position in (0..first.len()).filter(|position| literals[*position] != first[*position]) {
+                if *varying.get_or_insert(position) != position {
+                    return false;
+                }
+            }
+        }
+        varying.is_some_and(|position| {
+            !first[position].is_negated && self.catalog.test_of(&first[position]).test.order().is_some()
+        })
     }
 
     fn resolve(&self, builder: &SegmentBuilder, grouped: &GroupedSignature, row: u32, into: &mut RowConditions) {
