@@ -139,7 +139,7 @@ def test_costly_conditions_of_other_subscribers_leave_cheap_searches_decided():
 
 def test_more_searches_with_one_key_than_a_group_holds():
     count = 70_000
-    form = "/flat[city = 'ulm' and rent > {}.5 and area < 9 and not(flag{})]"
+    form = "/flat[city = 'ulm' and rent > {0}.5 and area < 9.{0} and not(flag{1})]"
     broker = Broker()
     broker.register_many((str(number), form.format(number, number % 500)) for number in range(count))
     assert broker.stats()["part_group_members_bytes"] == 4 * count

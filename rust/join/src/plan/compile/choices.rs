@@ -61,8 +61,15 @@ fn choice_for_guards(path: &DividedPath, position: usize) -> Option<Choice> {
         !conjunct.may_be_costly && matches!(conjunct.constants, Constants::None | Constants::Equalities)
     };
     let conjunct = &path.conjuncts[position];
-    if path.conjuncts[position + 1..].iter().any(|later| later.may_be_costly) {
-        return Some(if suits_structure(conjunct) { Choice::Structure } else { Choice::Remainder });
+    // A costly threshold keeps its own test, which is evaluated after the structure.
+    if conjunct.may_be_costly && conjunct.bound.is_some() {
+        return None;
+    }
+    let mut guarded = path.conjuncts[position + 1..].iter().filter(|later| later.may_be_costly).peekable();
+    if guarded.peek().is_some() {
+        let involves_threshold = conjunct.bound.is_some() || guarded.any(|later| later.bound.is_some());
+        let is_kept = suits_structure(conjunct) || (involves_threshold && !conjunct.may_be_costly);
+        return Some(if is_kept { Choice::Structure } else { Choice::Remainder });
     }
     let guards = &path.conjuncts[..position];
     // The conjuncts of a structure are sorted, so a costly equality could come before its guards there.

@@ -56,13 +56,13 @@ impl Constants {
     }
 }
 
-/// Whether a condition has a loop or leaves the subtree of its node, so that its cost may grow faster than the document.
+/// Whether a condition has a loop or a step that goes up or sideways, so that its cost may grow faster than the document.
 fn may_be_costly(condition: Query<'_>) -> bool {
     let stays_below = |axis| {
         matches!(axis, Axis::Child | Axis::Attribute | Axis::SelfAxis | Axis::Descendant | Axis::DescendantOrSelf)
     };
     (0..=condition.root).any(|id| {
-        matches!(condition.as_expr(id), Some(Expr::Bind(..) | Expr::Range(..) | Expr::Path(PathStart::Root, _)))
+        matches!(condition.as_expr(id), Some(Expr::Bind(..) | Expr::Range(..)))
             || condition.as_step(id).is_some_and(|step| !stays_below(step.axis))
     })
 }
