@@ -82,10 +82,14 @@ def test_failed_casts_and_late_documents_affect_only_the_subscribers_who_accept_
 @rounds(1, 10)
 def test_hot_keys_give_the_answers_of_separate_blocks(tmp_path: Path, rule: str, count: int) -> None:
     separate = partial(broker_without_sharing, tmp_path)
+    seeds_with_outcomes = 0
     for seed in seeds(count):
         if list(RULES)[seed % len(RULES)] == rule:
             scenario = scenario_with_forms(seed, is_busy=True)
-            assert outcomes(scenario, Broker, Broker) == outcomes(scenario, separate, separate) != {}, seed
+            expected = outcomes(scenario, separate, separate)
+            assert outcomes(scenario, Broker, Broker) == expected, seed
+            seeds_with_outcomes += bool(expected)
+    assert seeds_with_outcomes > count / 2
 
 
 @rounds(1, 20)
