@@ -29,8 +29,8 @@ pub(super) fn must_wait<S: PopulationSegment>(count: usize, segments: usize, mer
     segments.saturating_sub(if is_small { merging } else { 0 }) >= MAX_SEGMENTS
 }
 
-/// The first segment to merge at the end of a registration that has added the segments `postponed`. Those count as one
-/// new segment, which takes along the older ones that are then due and not much larger.
+/// The first segment to merge at the end of a registration that has added the segments `postponed`. These segments count
+/// as one new segment. The merge includes the older segments that are then due and not much larger.
 pub(super) fn postponed_merge<S: PopulationSegment>(
     entries: &[SnapshotSegment<S>],
     postponed: &[u64],

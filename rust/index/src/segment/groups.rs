@@ -182,7 +182,8 @@ impl RankWidth {
     }
 }
 
-/// The positions of a term by code. The positions of one code are a list of `u16`, or bits if those are no longer.
+/// The positions of a term by code. The positions of one code are a list of `u16`, or a bitmap if the bitmap is not
+/// larger than the list.
 pub(crate) struct Postings<'a> {
     /// Ascending.
     pub(crate) codes: &'a [u32],

@@ -8,8 +8,8 @@ use crate::segment::predicates::NO_POSTING;
 use smallvec::SmallVec;
 
 impl Decider<'_> {
-    /// Runs the groups whose context paths the document has. Reports the rows that they prove, and defers the unsure
-    /// ones.
+    /// Runs the groups whose context paths the document has. Reports the rows that they prove, and defers the rows
+    /// that they cannot decide.
     #[inline(never)]
     pub(in crate::matcher) fn decide_groups(&mut self) {
         let groups = self.segment.groups();

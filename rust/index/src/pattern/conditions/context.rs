@@ -1,7 +1,7 @@
 //! Chooses the context path of a filter, and lists the conjuncts that one node of that path must satisfy.
 //!
-//! The context is the step that has most of the conditions. Those on earlier steps are then read at its ancestors, and
-//! those on later steps at its descendants.
+//! The context is the step that has most of the conditions. Conditions on earlier steps are then read at the ancestors
+//! of its node, and conditions on later steps at the descendants.
 
 use crate::paths::{Edge, LinearPath};
 use sardonyx_query::ir::cells::{Expr, ExprId, NONE, PathStart, Query, Step, StepId};

@@ -61,7 +61,7 @@ impl SeriesColumn {
 struct SeriesMeasures {
     per_value: Vec<RowMeasures>,
     spilled_bytes: usize,
-    /// All values count under these bounds, and under looser ones. `None` before the first value.
+    /// All values count under these bounds, and under any looser bounds. `None` before the first value.
     common_bounds: Option<BlockBounds>,
     totals: SlidingTotals,
 }
