@@ -156,7 +156,13 @@ def test_rules_for_invoices_and_waiting_documents_continue(data, tmp_path, reque
     if data == "moved":
         move(invoices, tmp_path / (data := "data"), request)
     found = invoices.resume(tmp_path / data, tmp_path / "keys.json")
-    assert found == json.loads((INVOICES / "expected.json").read_text())
+    expected = json.loads((INVOICES / "expected.json").read_text())
+    if data == "restored":
+        # A backup has no join state. The rebuilt join knows that it began within the look-back of the first invoices.
+        for row in expected["notifications"]:
+            if row["subscription_id"] == "unpaid soon" and row["document_id"] in ("R-1", "R-3"):
+                row["uncertainty"] = "before_start"
+    assert found == expected
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
 
 
