@@ -147,6 +147,34 @@ def test_more_searches_with_one_key_than_a_group_holds():
         assert matches(broker, f"<flat><city>ulm</city><rent>{rent}</rent><area>5</area></flat>") == list(range(rent))
 
 
+def test_a_form_of_checkboxes_and_one_bound_forms_groups():
+    rents = range(300, 1500, 10)
+    ticked = [[box for box in range(4) if number >> box & 1] for number in range(1, 16)]
+    searches = [(boxes, rent) for boxes in ticked for rent in rents]
+    queries = ["".join(f"[f{box} = 'yes']" for box in boxes) + f"[rent <= {rent}]" for boxes, rent in searches]
+    broker = Broker()
+    broker.register_many((str(number), f"/flat{query}") for number, query in enumerate(queries))
+    assert matches(broker, "<flat><f0>yes</f0><f2>yes</f2><rent>1400</rent></flat>") == [
+        number for number, (boxes, rent) in enumerate(searches) if set(boxes) <= {0, 2} and rent >= 1400
+    ]
+    assert broker.stats()["verified_rows"] + broker.stats()["columnar_rows"] == 0
+
+
+@pytest.mark.parametrize(("condition", "forms_groups"), [("x#", False), ("not(x#)", True), ("lift or x#", True)])
+def test_searches_stay_in_postings_only_if_they_require_a_rare_path(condition, forms_groups):
+    form = "/flat[city = 'c{}'][rent <= {}][area >= 9.{}][{}]"
+    count = 600
+    queries = [
+        form.format(number % CITIES, number, number, condition.replace("#", str(number // 3)))
+        for number in range(count)
+    ]
+    broker = Broker()
+    broker.register_many((str(number), query) for number, query in enumerate(queries))
+    assert broker.stats().get("part_group_members_bytes", 0) == 4 * count * forms_groups
+    found = matches(broker, "<flat><city>c0</city><rent>590</rent><area>10</area><x198/></flat>")
+    assert found == ([590] if condition == "not(x#)" else [595])
+
+
 def test_transformations_from_a_form_are_selected_without_evaluation():
     rows, tests = population("and", 500)
     broker = Broker()

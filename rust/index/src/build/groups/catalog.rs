@@ -13,7 +13,7 @@ use sardonyx_query::library::{Atomic, cast, key};
 use smallvec::SmallVec;
 use std::ops::Range;
 
-/// A subject is stored only if this many rows have it, with the same constants if it contains any.
+/// A subject is rare if fewer rows have it. A rare subject that contains constants is not stored.
 const MIN_SHARING_ROWS: u32 = 4;
 /// A subject that computes with its constants, such as `matches(text, ?)`, is stored with at most this many different
 /// ones. Each would be evaluated alone, whereas columnar evaluation searches for many patterns at once.
@@ -236,15 +236,15 @@ impl Catalog {
         number
     }
 
-    /// Whether a conjunct reads a path that hardly any other row reads. A group would evaluate each such path, whereas
-    /// postings skip the rows whose paths a document lacks.
-    pub(super) fn reads_rare_path(&self, conjunct: u32) -> bool {
+    /// Whether a conjunct can hold only through paths that hardly any other row reads. A group would evaluate each such
+    /// path, whereas postings skip the rows whose paths a document lacks.
+    pub(super) fn requires_rare_path(&self, conjunct: u32) -> bool {
         let KnownConjunct { preferred, fallback, .. } = &self.conjuncts[conjunct as usize];
         let mut clauses = preferred.numbers.start..fallback.as_ref().unwrap_or(preferred).numbers.end;
         let is_rare = |test| self.subject_of(test).sampled_rows < MIN_SHARING_ROWS;
         clauses.any(|clause| {
             let literals = &self.literals[self.clauses[clause as usize].clone()];
-            literals.iter().any(|literal| literal.test_number.is_some_and(is_rare))
+            literals.iter().all(|literal| !literal.is_negated && literal.test_number.is_some_and(is_rare))
         })
     }
 

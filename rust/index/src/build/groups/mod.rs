@@ -17,6 +17,7 @@ use super::builder::SegmentBuilder;
 use super::live_rows::SignatureRows;
 use crate::paths::{Edge, LinearPath};
 use crate::pattern::conditions::{Conjunct, Conjuncts};
+use crate::segment::zones::ZONE_ROWS;
 use catalog::{Catalog, RowConditions, RowLiteral};
 use costs::{GroupCost, RowCosts};
 use foldhash::fast::FixedState;
@@ -91,7 +92,7 @@ impl GroupPlan {
             counted.for_each(|row| plan.catalog.count(builder, &plan.conjuncts[first..], row, weight));
         }
         plan.signatures.retain(|grouped| {
-            !plan.conjuncts[grouped.conjuncts.clone()].iter().any(|conjunct| plan.catalog.reads_rare_path(*conjunct))
+            !plan.conjuncts[grouped.conjuncts.clone()].iter().any(|conjunct| plan.catalog.requires_rare_path(*conjunct))
         });
         plan.keep_cheaper_signatures(builder, rows, &context_rows);
         plan.drop_rare_contexts(rows);
@@ -168,7 +169,7 @@ impl GroupPlan {
     }
 
     /// Sets the cheapest key of a signature, which its first row chooses. Returns `None` if a row has fewer than two
-    /// clauses, so that a group would only repeat the work of a posting, or if the postings can sort the rows.
+    /// clauses, so that a group would only repeat the work of a posting.
     fn choose_key(
         &self,
         builder: &SegmentBuilder,
@@ -177,9 +178,8 @@ impl GroupPlan {
         context_rows: usize,
         conditions: &mut RowConditions,
     ) -> Option<Estimate> {
-        if rows.len() >= MIN_CONTEXT_ROWS && self.differ_in_one_bound(builder, grouped, rows, conditions) {
-            return None;
-        }
+        let differ_in_one_bound =
+            rows.len() > ZONE_ROWS && self.differ_in_one_bound(builder, grouped, rows, conditions);
         let mut estimate = Estimate { key_test: None, alone: 0.0, grouped: GroupCost { own: 0.0, shared: 0.0 } };
         for (position, row) in sample(rows, ESTIMATED_ROWS).enumerate() {
             self.resolve(builder, grouped, row, conditions);
@@ -196,7 +196,7 @@ impl GroupPlan {
                 estimate.key_test = key.map(|key| conditions.literals(key)[0].test);
             }
             let cost = costs.grouped(grouped.key.and_then(|key| conditions.clause(key)), context_rows);
-            estimate.alone += costs.alone(rows.len());
+            estimate.alone += costs.alone(rows.len(), differ_in_one_bound);
             estimate.grouped.own += cost.own;
             estimate.grouped.shared += cost.shared;
             grouped.is_exact &= conditions.is_exact;
@@ -204,8 +204,7 @@ impl GroupPlan {
         Some(estimate)
     }
 
-    /// Whether the sampled rows of a signature are equal apart from the constant of one order comparison. Postings find
-    /// the passing rows by a binary search then, whereas a group would scan all of them.
+    /// Whether the sampled rows of a signature are equal apart from the constant of one order comparison.
     fn differ_in_one_bound(
         &self,
         builder: &SegmentBuilder,
