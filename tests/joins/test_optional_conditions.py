@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from datetime import timedelta
-from itertools import combinations
+from itertools import combinations, count
 from random import Random
 
 import pytest
@@ -12,7 +12,7 @@ from tests.joins.sharing import SETTINGS
 from tests.support.generators.composed.documents import NOW
 
 CONDITIONS = ["[team = ('a', 'b')]", "[kind = 'bug']", "[urgent]", "[value > 5]", "[age < 50]"]
-BLOCKS = ["".join(chosen) for count in range(6) for chosen in combinations(CONDITIONS, count)]
+BLOCKS = ["".join(chosen) for size in range(6) for chosen in combinations(CONDITIONS, size)]
 FIELDS = "<team>a</team><kind>bug</kind><urgent/><value>9</value><age>1</age>"
 END = NOW + timedelta(days=1)
 
@@ -54,9 +54,9 @@ def test_a_node_is_stored_once_for_all_choices_in_any_order(rule: str, counter: 
 def test_the_partial_matches_of_chains_do_not_grow_with_the_choices() -> None:
     rule = "/ticket#[id->a] FOLLOWED BY{a = b, 1 h} /note[id->b] FOLLOWED BY{b = c, 1 h} /reply[id->c]"
     few, many = (broker_of(rule.replace("#", block) for block in blocks) for blocks in (BLOCKS[:6], BLOCKS))
-    for broker, count in ((few, 6), (many, len(BLOCKS))):
+    for broker, expected in ((few, 6), (many, len(BLOCKS))):
         report = broker.publish_many([document(0, "ticket"), document(1, "note"), document(2, "reply")])
-        assert len(report.notifications) == count
+        assert len(report.notifications) == expected
     assert few.stats()["join_state_units"] == many.stats()["join_state_units"]
 
 
@@ -67,6 +67,43 @@ def test_a_node_that_no_combination_of_conditions_accepts_is_not_read() -> None:
     unwanted = document(0, "ticket", "<value>5</value><age>1</age><urgent/>")
     assert not broker.publish_many([unwanted]).dead_letters
     assert [letter.kind for letter in broker.publish_many([document(1, "ticket")]).dead_letters] == ["late_document"]
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "/ticket#[id->a] FOLLOWED BY{a = b, 1 h} /reply[id->b]",
+        "/ticket#[id->a] JOIN{a = b, 1 h} /ticket#[id->b]",
+        "/call[id->a] NOT FOLLOWED BY{a = b, 1 h} /ticket#[id->b]",
+        "/ticket#[id->a] GROUP{a, 1 h} HAVING count() > 9",
+    ],
+    ids=["pair", "both sides", "reply", "total"],
+)
+def test_a_document_is_not_late_if_only_several_blocks_together_accept_it(rule: str) -> None:
+    blocks = ["[z]", "[x = 'a'][y = 'a']", "[x = 'b'][y = 'b']", "[v > 1][w > 8]", "[v > 8][w > 1]"]
+    broker = broker_of(rule.replace("#", block) for block in blocks)
+    broker.publish(document(600, "ticket", "<z/>"))
+    seconds = count()
+
+    def is_late(**fields: object) -> bool:
+        content = "".join(f"<{name}>{value}</{name}>" for name, value in fields.items())
+        letters = broker.publish_many([document(next(seconds), "ticket", content)]).dead_letters
+        return [letter.kind for letter in letters] == ["late_document"]
+
+    assert [is_late(x="a", y="b"), is_late(v=5, w=5)] == [False, False]
+    assert [is_late(x="b", y="b"), is_late(v=9, w=5)] == [True, True]
+    broker.register("mixed", rule.replace("#", "[x = 'a'][y = 'b']"), language="xscl")
+    broker.unregister("2")
+    assert [is_late(x="a", y="b"), is_late(x="b", y="b")] == [True, False]
+
+
+def test_a_document_is_not_late_if_it_fails_a_condition_below_the_root() -> None:
+    blocks = ["[line[kind = ('a', 'b')]/id->a]", "[line[price > 5]/id->a]", "[rush][id->a]"]
+    broker = broker_of(f"/order{block} FOLLOWED BY{{a = b, 1 h}} /reply[id->b]" for block in blocks)
+    broker.publish(document(600, "order", "<rush/>"))
+    lines = [f"<line><id>1</id><kind>{kind}</kind></line>" for kind in "ca"]
+    reports = [broker.publish_many([document(second, "order", line)]) for second, line in enumerate(lines)]
+    assert [len(report.dead_letters) for report in reports] == [0, 1]
 
 
 def test_a_total_keeps_its_values_while_subscribers_with_conditions_come_and_go() -> None:
@@ -98,6 +135,16 @@ def test_a_costly_threshold_fails_alone() -> None:
     assert letters == [("0", "cost_limit")] * 2
 
 
+def unanswered_after_a_long_order(*blocks: str) -> list[int]:
+    """No join may exceed a budget that is too small for a quadratic condition."""
+    rule = "/call[id->a] NOT FOLLOWED BY{a = b, 1 h} /order#[id->b]"
+    settings = BrokerSettings(threads=1, limits=Limits(cost_limit=200_000))
+    broker = broker_of((rule.replace("#", block) for block in blocks), settings)
+    order = document(1, "order", "".join(f"<line><id>1</id>{number}</line>" for number in range(900)))
+    assert not broker.publish_many([document(0, "call"), order]).dead_letters
+    return notified(broker)
+
+
 @pytest.mark.parametrize("guard", ["[rush]", "[count(line) < 50]", "[id = '2']", "[id = ('2', '3')]", "[id != '1']"])
 @pytest.mark.parametrize(
     "costly",
@@ -105,15 +152,48 @@ def test_a_costly_threshold_fails_alone() -> None:
         "[count(line[contains(.., concat(., 'x'))]) > 1]",
         "[line[sum(preceding-sibling::line) < 0]]",
         "[count(for $i in 1 to 900000 return id) = 7]",
+        "[count(line[contains(/order, concat(., 'x'))]) > 1]",
+        "/line[sum(preceding-sibling::line) = 7]",
+        "/line[contains(.., concat(., 'x'))]",
     ],
 )
 def test_a_condition_guards_a_costly_one_after_it(guard: str, costly: str) -> None:
-    rule = "/call[id->a] NOT FOLLOWED BY{a = b, 1 h} /order#[id->b]"
-    settings = BrokerSettings(threads=1, limits=Limits(cost_limit=200_000))
-    broker = broker_of((rule.replace("#", block) for block in ("", guard + costly)), settings)
-    order = document(1, "order", "".join(f"<line>{number}</line>" for number in range(900)))
-    assert not broker.publish_many([document(0, "call"), order]).dead_letters
-    assert notified(broker) == [1]
+    assert unanswered_after_a_long_order("", guard + costly) == [1]
+
+
+@pytest.mark.parametrize(
+    "blocks",
+    [
+        ("[count(line) < 5000]", "[count(line) < 50][count(line[contains(.., concat(., 'x'))]) > 1]"),
+        ("[id = ('1', '2')]", "[id = ('2', '3')][line[sum(preceding-sibling::line) = 7]]"),
+        ("[line]", "[rush][line[sum(preceding-sibling::line) = 7]]"),
+        ("", "/line[../total > 5][sum(preceding-sibling::line) = 7]"),
+        ("", "/line[../rush][count(../line[contains(.., concat(., 'x'))]) > 1]"),
+    ],
+)
+def test_a_guard_holds_beside_looser_ones_and_if_it_reads_the_parent(blocks: tuple[str, str]) -> None:
+    assert unanswered_after_a_long_order(*blocks) == [1]
+
+
+def test_a_costly_condition_follows_the_guards_that_come_and_go() -> None:
+    rule = "/ticket[value > #][count(for $i in 1 to 3 return age) > 2][id->a] FOLLOWED BY{a = b, 1 h} /reply[id->b]"
+    broker = broker_of([rule.replace("#", "20")])
+    broker.publish(document(0, "ticket"))
+    broker.register("1", rule.replace("#", "5"), language="xscl")
+    broker.publish(document(1, "ticket"))
+    broker.register("2", rule.replace("#", "6"), language="xscl")
+    broker.unregister("1")
+    assert notified(broker, document(2, "ticket"), document(3, "reply")) == [2]
+
+
+@pytest.mark.parametrize("outside", ["[../total > #]", "[../total != #]", "[some $p in price satisfies $p > #]"])
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_node_is_stored_once_if_a_condition_may_be_costly(outside: str, order: int) -> None:
+    blocks = ["".join([block, outside.replace("#", str(number))][::order]) for number, block in enumerate(BLOCKS)]
+    broker = broker_of(f"/order/line{block}[id->a] FOLLOWED BY{{a = b, 1 h}} /reply[id->b]" for block in blocks)
+    broker.publish(document(0, "order", f"<total>99</total><line><id>1</id><price>99</price>{FIELDS}</line>"))
+    assert broker.stats()["join_state_units"] == 1
+    assert notified(broker, document(1, "reply")) == list(range(len(BLOCKS)))
 
 
 @pytest.mark.parametrize("having", ["count() > 5", "avg(v) > 5"])
@@ -152,8 +232,8 @@ def test_an_optional_equality_with_many_values_costs_one_more_copy() -> None:
 
 
 def test_a_search_skips_the_subscribers_of_other_fields() -> None:
-    def work(count: int) -> int:
-        blocks = [f"[f{number % 10} > {number}]" for number in range(count)]
+    def work(size: int) -> int:
+        blocks = [f"[f{number % 10} > {number}]" for number in range(size)]
         broker = broker_of(f"/ticket{block}[id->a] FOLLOWED BY{{a = b, 1 h}} /reply[id->b]" for block in blocks)
         broker.publish_many([document(0, "ticket", "<f3>4</f3>"), document(1, "reply")])
         before = broker.stats()["join_work"]

@@ -262,8 +262,7 @@ impl<'s> DocumentSearch<'s> {
             path.constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..])
         });
         let tested = path.filter(|path| !path.tests.is_empty());
-        let optional_tests = pattern_node.test_operands();
-        self.has_tests |= tested.is_some() || !optional_tests.is_empty();
+        self.has_tests |= tested.is_some() || !pattern_node.test_operands().is_empty();
         let has_many_targets = self.len() > FEW_PATTERN_NODES;
         // Only these operands copy the text of the node.
         let reads_text = |id: &&OperandId| match population.parts().operands[**id].reading {
@@ -289,8 +288,7 @@ impl<'s> DocumentSearch<'s> {
             }
             let keys = mention.map_or(Some(Vec::new()), |paths| self.select_for_each_key(paths))?;
             let mut tests = tested.map_or_else(Vec::new, |path| self.measure_tests(pattern_node, path));
-            let mut optional: SmallVec<[_; 4]> =
-                optional_tests.iter().map(|id| self.tests.optional_measures(*id, &self.buffers.selected)).collect();
+            let mut optional = self.tests.measures_of_optional_tests(pattern_node, &self.buffers.selected);
             for at in 0..self.buffers.selected.len() {
                 let passed = optional.iter().enumerate().filter(|(_, measures)| measures[at].is_some());
                 let passed = passed.fold(0, |bits, (position, _)| bits | test_bit(position));
@@ -474,7 +472,7 @@ impl<'s> DocumentSearch<'s> {
         Some(())
     }
 
-    /// Builds one witness for each root. The values borrow from the document, which outlives the search.
+    /// Builds one witness for each root that some query accepts. The values borrow from the document, which outlives the search.
     fn witnesses<'d>(&mut self, document: &'d Document) -> Witnesses<'d> {
         let mut ranges = std::mem::take(&mut self.buffers.root_ranges);
         let targets = &self.buffers.targets;
@@ -492,8 +490,13 @@ impl<'s> DocumentSearch<'s> {
                     self.population.parts().pattern_nodes[target.pattern_node].search_count > 0
                         && !target.nodes().is_empty()
                 });
+            let blocks = self.population.accepting_blocks(source_targets[0].source);
             for root in (0..source_targets[0].nodes().len()).filter(|_| occurs) {
-                tuples.push(self.witness(document, source_targets, first, root, &mut ranges));
+                let witness = self.witness(document, source_targets, first, root, &mut ranges);
+                if blocks.is_none_or(|blocks| self.tests.may_reach(blocks, &witness.measures(self.population.parts())))
+                {
+                    tuples.push(witness);
+                }
             }
             first += source_targets.len();
         }

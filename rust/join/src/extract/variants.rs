@@ -5,7 +5,8 @@
 
 use super::thresholds::ThresholdSearch;
 use crate::collections::number_sets::{WORD_BITS, count_bits, flip, set_bits};
-use crate::plan::parts::OperandId;
+use crate::plan::parts::{OperandId, PatternNode, QueryId};
+use crate::plan::patterns::bounds::{BoundIndex, Dimension, Measures};
 use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::paths::PathId;
 use crate::plan::patterns::split::TestContext;
@@ -17,6 +18,7 @@ use sardonyx_document::{Document, NodeId};
 use sardonyx_index::budget::Budget;
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::symbols::DocumentSymbols;
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Longer inputs seldom recur, and are not cached.
@@ -28,6 +30,8 @@ const END_OF_PATH: u8 = 0xff;
 const MIN_CANDIDATES_PER_WORD: usize = 2;
 /// Limits the bitmaps that exist at one time.
 const NODES_PER_BATCH: usize = 256;
+/// The budget units for one node in a search of the blocks.
+const TREE_NODE_COST: u64 = 2;
 
 /// The work on one test for one document.
 struct Progress {
@@ -80,8 +84,50 @@ impl<'s> TestSearch<'s> {
         (self.remaining / 4 * 3).max(self.min_allowance)
     }
 
+    /// Returns the measures of each optional test of a pattern node. A costly test comes after the others, and rejects
+    /// the nodes at which those rule out all of its blocks.
+    pub(super) fn measures_of_optional_tests(
+        &mut self,
+        pattern_node: &PatternNode,
+        nodes: &[NodeId],
+    ) -> SmallVec<[Vec<Option<Measure>>; 4]> {
+        let operands = pattern_node.test_operands();
+        if operands.is_empty() {
+            return SmallVec::new();
+        }
+        let guarded = self.population.guarded_tests(pattern_node.key.source).into_iter().flatten();
+        let mut by_test = SmallVec::<[_; 4]>::new();
+        for operand in operands {
+            let is_guarded = guarded.clone().any(|((_, costly), _)| costly == operand);
+            by_test.push(if is_guarded {
+                vec![Some(Measure::ALL); nodes.len()]
+            } else {
+                self.optional_measures(*operand, nodes)
+            });
+        }
+        for ((_, operand), blocks) in guarded {
+            let Some(position) = operands.iter().position(|other| other == operand) else { continue };
+            let is_needed = |at: &usize| self.may_reach(blocks, &measures_at(operands, &by_test, *at));
+            let needed: Vec<usize> = (0..nodes.len()).filter(is_needed).collect();
+            let measures = self.optional_measures(*operand, &Vec::from_iter(needed.iter().map(|at| nodes[*at])));
+            by_test[position].fill(None);
+            for (at, measure) in needed.into_iter().zip(measures) {
+                by_test[position][at] = measure;
+            }
+        }
+        by_test
+    }
+
+    /// Whether `measures` reach the bounds of any block. Once the budget is used up, they are assumed to.
+    pub(super) fn may_reach(&mut self, blocks: &BoundIndex<QueryId>, measures: &Measures) -> bool {
+        let mut visited = 0;
+        let is_reached = self.remaining == 0 || blocks.is_any_reached(measures, &mut visited);
+        self.remaining = self.remaining.saturating_sub(visited * TREE_NODE_COST);
+        is_reached
+    }
+
     /// Like [`Self::measures`], for the operand of an optional test. It has no test if all queries omit it.
-    pub(super) fn optional_measures(&mut self, operand: OperandId, nodes: &[NodeId]) -> Vec<Option<Measure>> {
+    fn optional_measures(&mut self, operand: OperandId, nodes: &[NodeId]) -> Vec<Option<Measure>> {
         let test = self.population.parts().variants.tests.get(&operand);
         let Some((test, key)) = test.and_then(|test| Some((test, test.key.as_ref()?))) else {
             return vec![None; nodes.len()];
@@ -262,6 +308,17 @@ impl<'s> TestSearch<'s> {
         self.unsearched.extend(pending.into_iter().map(|(id, _)| id));
         *remaining = budget.left();
     }
+}
+
+/// The measures of the node at one position, given those of each operand for all nodes.
+fn measures_at(operands: &[OperandId], by_test: &[Vec<Option<Measure>>], at: usize) -> Measures {
+    let mut measures = Measures::default();
+    for (operand, of_test) in operands.iter().zip(by_test) {
+        let measure = of_test[at].clone().unwrap_or(Measure::NONE);
+        measures.0.push((Dimension { is_left: false, operand: *operand }, measure));
+    }
+    measures.0.sort_unstable_by_key(|(dimension, _)| *dimension);
+    measures
 }
 
 /// The node at which a test is evaluated for a selected node.

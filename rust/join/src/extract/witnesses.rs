@@ -8,7 +8,9 @@ use super::doubts::Doubt;
 use super::search::search;
 use super::value_text::ValueText;
 use crate::plan::budget::{self as joins, Payer};
-use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
+use crate::plan::parts::{OperandId, Parts, PatternNodeId, SourceId};
+use crate::plan::patterns::bounds::{Dimension, Measures};
+use crate::plan::patterns::measures::Measure;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::RootText;
 use foldhash::fast::FixedState;
@@ -102,6 +104,20 @@ impl RootText {
 }
 
 impl Witness<'_> {
+    /// Returns the measures as those of a right side. If a variable binds several nodes, their measures are united.
+    pub(super) fn measures(&self, parts: &Parts) -> Measures {
+        let by_operand = self.values.chunk_by(|a, b| a.operand == b.operand);
+        let measured = by_operand.filter(|values| parts.operands[values[0].operand].reading.measure_number().is_some());
+        let measures = measured.map(|values| {
+            let measure = match values {
+                [only] => only.value.measure(),
+                _ => Measure::union(&Vec::from_iter(values.iter().map(|value| value.value.measure()))),
+            };
+            (Dimension { is_left: false, operand: values[0].operand }, measure)
+        });
+        Measures(measures.collect())
+    }
+
     fn into_owned(self) -> Witness<'static> {
         let owned = |witness: WitnessValue<'_>| WitnessValue {
             operand: witness.operand,

@@ -14,6 +14,7 @@ use super::registration::readers::BoundedReaders;
 use super::streams::stream_sets::StreamSetId;
 use super::totals::groupings::Groupings;
 use super::variants::Variants;
+use super::variants::acceptance::SourceBlocks;
 use super::variants::optional::OptionalTests;
 use crate::collections::persistent::{Durations, IdList, SharedMap, SharedSlab};
 use foldhash::fast::FixedState;
@@ -71,6 +72,7 @@ pub struct Source {
     pub(crate) bounded_queries: IdList,
     /// The index of `bounded_queries`.
     pub(super) by_bounds: OnceLock<Arc<BoundedReaders>>,
+    pub(super) blocks: SourceBlocks,
     /// The `NEXT` and absence queries that read this source on either side. They may also be in `bounded_queries`.
     pub(crate) watching_queries: IdList,
     /// The index of `watching_queries`.
@@ -282,6 +284,7 @@ impl Parts {
             follower_count: 0,
             bounded_queries: IdList::new(),
             by_bounds: OnceLock::new(),
+            blocks: SourceBlocks::default(),
             watching_queries: IdList::new(),
             by_shapes: OnceLock::new(),
             stream_sets: BTreeMap::new(),

@@ -4,11 +4,11 @@
 //! its nodes. The exception is an equality that every subscriber has, such as `customer = 'c7'`. A node has only one
 //! customer, so it is still stored once, and the nodes of different customers never meet in a join.
 //!
-//! Tests are evaluated independently of each other. A conjunct that is written before a costly one may be there to *guard*
-//! it, as in `[count(line) < 50][…]`, so it either stays in the structure or shares one test with the costly conjunct.
+//! The structure is evaluated before all tests. So an equality of unbounded cost becomes a test if it follows another
+//! conjunct, which may be there to guard it (`plan/variants/acceptance.rs`).
 
 use crate::collections::persistent::SharedMap;
-use crate::plan::patterns::conjuncts::{Conjunct, Constants, DividedPath, Field};
+use crate::plan::patterns::conjuncts::{Conjunct, Constants, Cost, DividedPath, Field};
 use crate::plan::patterns::paths::{PathId, Paths};
 use crate::plan::subscription::Choice;
 use crate::plan::variants::optional::TestKey;
@@ -40,11 +40,14 @@ pub(crate) struct SkeletonHistory {
 /// Returns the key of the test for a conjunct, or `None` if it stays in the structure.
 pub(super) fn test_key(paths: &mut Paths, path: &DividedPath, position: usize, choice: Choice) -> Option<TestKey> {
     let field = path.conjuncts[position].field.clone();
+    let cost = path.conjuncts[position].cost;
     match choice {
         Choice::Structure => None,
-        Choice::Threshold => Some(TestKey { field, comparison: Some(path.intern_comparison(paths, position)) }),
-        Choice::Variant => Some(TestKey { field, comparison: None }),
-        Choice::Remainder => Some(TestKey { field: Field { names: Default::default(), ..field }, comparison: None }),
+        Choice::Threshold => Some(TestKey { field, cost, comparison: Some(path.intern_comparison(paths, position)) }),
+        Choice::Variant => Some(TestKey { field, cost, comparison: None }),
+        Choice::Remainder => {
+            Some(TestKey { field: Field { names: Default::default(), ..field }, cost, comparison: None })
+        }
     }
 }
 
@@ -53,28 +56,6 @@ pub(super) fn test_key(paths: &mut Paths, path: &DividedPath, position: usize, c
 fn is_sole_equality(path: &DividedPath, conjunct: &Conjunct) -> bool {
     let is_equality = |other: &&Conjunct| other.constants == Constants::Equalities && other.field == conjunct.field;
     conjunct.constants == Constants::Equalities && path.conjuncts.iter().filter(is_equality).count() == 1
-}
-
-/// Returns the choice that keeps a costly conjunct behind its guards, or `None` if the usual choice does that.
-fn choice_for_guards(path: &DividedPath, position: usize) -> Option<Choice> {
-    let suits_structure = |conjunct: &Conjunct| {
-        !conjunct.may_be_costly && matches!(conjunct.constants, Constants::None | Constants::Equalities)
-    };
-    let conjunct = &path.conjuncts[position];
-    // A costly threshold keeps its own test, which is evaluated after the structure.
-    if conjunct.may_be_costly && conjunct.bound.is_some() {
-        return None;
-    }
-    let mut guarded = path.conjuncts[position + 1..].iter().filter(|later| later.may_be_costly).peekable();
-    if guarded.peek().is_some() {
-        let involves_threshold = conjunct.bound.is_some() || guarded.any(|later| later.bound.is_some());
-        let is_kept = suits_structure(conjunct) || (involves_threshold && !conjunct.may_be_costly);
-        return Some(if is_kept { Choice::Structure } else { Choice::Remainder });
-    }
-    let guards = &path.conjuncts[..position];
-    // The conjuncts of a structure are sorted, so a costly equality could come before its guards there.
-    let needs_remainder = conjunct.constants == Constants::Equalities || !guards.iter().all(suits_structure);
-    (conjunct.may_be_costly && !guards.is_empty() && needs_remainder).then_some(Choice::Remainder)
 }
 
 impl SkeletonHistory {
@@ -137,17 +118,9 @@ impl SkeletonHistory {
     }
 
     fn choose(&self, paths: &mut Paths, path: &DividedPath, position: usize, has_general_having: bool) -> Choice {
-        if let Some(choice) = choice_for_guards(path, position) {
-            return choice;
-        }
         let conjunct = &path.conjuncts[position];
-        if is_sole_equality(path, conjunct) && (has_general_having || self.is_required(&conjunct.field)) {
-            return Choice::Structure;
-        }
-        if conjunct.constants == Constants::Equalities
-            && self.value_counts.get(&conjunct.field).is_some_and(|count| *count >= MAX_TESTED_VALUES)
-            && !self.tested_values.contains_key(&path.intern_comparison(paths, position))
-        {
+        let may_have_guard = conjunct.cost == Cost::Unbounded && position > 0;
+        if !may_have_guard && self.keeps_equality(paths, path, position, has_general_having) {
             return Choice::Structure;
         }
         let mut has_test =
@@ -161,6 +134,17 @@ impl SkeletonHistory {
             return if has_room { Choice::Threshold } else { Choice::Structure };
         }
         if has_room || has_variants { Choice::Variant } else { Choice::Remainder }
+    }
+
+    /// Whether a conjunct is an equality that belongs into the structure.
+    fn keeps_equality(&self, paths: &mut Paths, path: &DividedPath, position: usize, has_general_having: bool) -> bool {
+        let conjunct = &path.conjuncts[position];
+        if is_sole_equality(path, conjunct) && (has_general_having || self.is_required(&conjunct.field)) {
+            return true;
+        }
+        conjunct.constants == Constants::Equalities
+            && self.value_counts.get(&conjunct.field).is_some_and(|count| *count >= MAX_TESTED_VALUES)
+            && !self.tested_values.contains_key(&path.intern_comparison(paths, position))
     }
 
     /// Whether a new comparison deserves a test of its own, which serves only subscribers who agree on its other constants.

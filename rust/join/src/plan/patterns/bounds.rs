@@ -263,21 +263,52 @@ impl<T: Copy> BoundIndex<T> {
         visit: &mut impl FnMut(T, i64) -> i64,
     ) -> u64 {
         let (mut reach, mut visited) = (Reach { limits: SmallVec::from_elem(!gap, 1), sets: Vec::new() }, 0);
-        for tree in measures.0.iter().filter_map(|(dimension, _)| self.trees.get(dimension)).flatten() {
-            reach.limits.truncate(1);
-            reach.sets.clear();
-            for measure in tree.dimensions.iter().map_while(|dimension| measures.get(*dimension)) {
-                if let Measure::Among(set) = measure {
-                    reach.sets.push((reach.limits.len(), set.clone()));
-                }
-                reach.limits.push(measure.limit());
-            }
-            if reach.limits.len() > tree.dimensions.len() {
+        for tree in self.trees_for(measures) {
+            if tree.apply(measures, &mut reach) {
                 visited += descend(&tree.points.root(), &mut reach, may_hold, visit);
             }
         }
         visited
     }
+
+    /// Whether `measures` reach the bounds of an item with any window. Adds the tree nodes that it visits to `visited`.
+    pub(crate) fn is_any_reached(&self, measures: &Measures, visited: &mut u64) -> bool {
+        let mut reach = Reach::everything(1);
+        self.trees_for(measures)
+            .any(|tree| tree.apply(measures, &mut reach) && has_point_within(&tree.points.root(), &reach, visited))
+    }
+
+    fn trees_for(&self, measures: &Measures) -> impl Iterator<Item = &Arc<BoundTree<T>>> {
+        measures.0.iter().filter_map(|(dimension, _)| self.trees.get(dimension)).flatten()
+    }
+}
+
+impl<T> BoundTree<T> {
+    /// Puts the measures for the tree's dimensions after the first axis of `reach`. Returns false if one is missing.
+    #[inline]
+    fn apply(&self, measures: &Measures, reach: &mut Reach) -> bool {
+        reach.limits.truncate(1);
+        reach.sets.clear();
+        for measure in self.dimensions.iter().map_while(|dimension| measures.get(*dimension)) {
+            if let Measure::Among(set) = measure {
+                reach.sets.push((reach.limits.len(), set.clone()));
+            }
+            reach.limits.push(measure.limit());
+        }
+        reach.limits.len() > self.dimensions.len()
+    }
+}
+
+fn has_point_within<T: Copy>(node: &KdNode<'_, T, LEAF_SIZE>, reach: &Reach, visited: &mut u64) -> bool {
+    *visited += 1;
+    if !reach.may_reach(node.corners()) {
+        return false;
+    }
+    reach.reaches_all(node.corners())
+        || match node.children() {
+            Some(children) => children.iter().any(|child| has_point_within(child, reach, visited)),
+            None => node.entries().any(|(_, point)| reach.may_reach((point, point))),
+        }
 }
 
 /// Visits the items below `node` that are within `reach`. Returns the number of nodes visited.

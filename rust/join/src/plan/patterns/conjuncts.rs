@@ -56,15 +56,50 @@ impl Constants {
     }
 }
 
-/// Whether a condition has a loop or a step that goes up or sideways, so that its cost may grow faster than the document.
-fn may_be_costly(condition: Query<'_>) -> bool {
-    let stays_below = |axis| {
-        matches!(axis, Axis::Child | Axis::Attribute | Axis::SelfAxis | Axis::Descendant | Axis::DescendantOrSelf)
-    };
-    (0..=condition.root).any(|id| {
-        matches!(condition.as_expr(id), Some(Expr::Bind(..) | Expr::Range(..)))
-            || condition.as_step(id).is_some_and(|step| !stays_below(step.axis))
-    })
+/// How the cost of evaluating a condition at all nodes may grow with the document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cost {
+    /// The condition reads only the subtree of its node.
+    Local,
+    /// It also reads from an ancestor or from the root, as `../total > 5` does. That is usually cheap.
+    Outside,
+    /// It has a loop or a step to the side, or it leaves its node inside a nested predicate.
+    Unbounded,
+}
+
+impl Cost {
+    /// `condition` has no cells of other expressions.
+    fn of(condition: Query<'_>) -> Cost {
+        // The children of a cell come before it.
+        let mut costs: Vec<Cost> = Vec::new();
+        for id in 0..=condition.root {
+            let when_repeated = |inner: u32| match costs.get(inner as usize) {
+                Some(Cost::Outside) => Cost::Unbounded,
+                _ => Cost::Local,
+            };
+            let mut cost = match (condition.as_step(id), condition.as_expr(id)) {
+                (Some(step), _) => Cost::of_axis(step.axis).max(when_repeated(step.predicates)),
+                (_, Some(Expr::Bind(..) | Expr::Range(..))) => Cost::Unbounded,
+                (_, Some(Expr::Filter(_, inner) | Expr::Each(_, inner) | Expr::Map(_, inner))) => when_repeated(inner),
+                (_, Some(Expr::Path(PathStart::Root, _))) => Cost::Outside,
+                _ => Cost::Local,
+            };
+            condition.cells[id as usize].map_references(|child| {
+                cost = cost.max(costs[child as usize]);
+                child
+            });
+            costs.push(cost);
+        }
+        costs[condition.root as usize]
+    }
+
+    fn of_axis(axis: Axis) -> Cost {
+        match axis {
+            Axis::Parent | Axis::Ancestor | Axis::AncestorOrSelf => Cost::Outside,
+            Axis::Following | Axis::FollowingSibling | Axis::Preceding | Axis::PrecedingSibling => Cost::Unbounded,
+            _ => Cost::Local,
+        }
+    }
 }
 
 /// One operand of `and` in a predicate, or a whole predicate.
@@ -73,7 +108,7 @@ pub(crate) struct Conjunct {
     id: ExprId,
     pub(crate) field: Field,
     pub(crate) constants: Constants,
-    pub(crate) may_be_costly: bool,
+    pub(crate) cost: Cost,
     /// The bound of its threshold, if it has exactly one.
     pub(crate) bound: Option<i64>,
     /// The positions of its thresholds among the parameters of the path.
@@ -133,14 +168,7 @@ impl Conjunct {
         names.sort_unstable();
         names.dedup();
         let parameters = slots_in_path.iter().filter_map(parameter_of).collect();
-        Conjunct {
-            id,
-            field: Field { context, names },
-            constants,
-            may_be_costly: may_be_costly(condition),
-            bound,
-            parameters,
-        }
+        Conjunct { id, field: Field { context, names }, constants, cost: Cost::of(condition), bound, parameters }
     }
 }
 

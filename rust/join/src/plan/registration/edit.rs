@@ -288,6 +288,7 @@ impl Population {
             self.trie.insert(&key.edges, id);
         }
         self.count_reader(id, &key, true);
+        self.count_blocks(id, &key, true);
         self.query_ids.insert_mut(key, id);
         id
     }
@@ -415,6 +416,7 @@ impl Population {
         let key = &query.key;
         self.leave_quiet_class(&query);
         self.count_reader(id, key, false);
+        self.count_blocks(id, key, false);
         self.count_streams(key, false);
         self.parts.count_conditions(&query, false);
         self.nodes_to_tighten.extend(self.parts.loosened_by(&query));

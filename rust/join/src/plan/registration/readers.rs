@@ -86,7 +86,7 @@ impl Population {
     }
 
     /// Applies `change` to an index that has been built, or discards the index if the version has too many edits.
-    fn update_index<T: Clone>(
+    pub(in crate::plan) fn update_index<T: Clone>(
         &mut self,
         source: SourceId,
         index: fn(&mut Source) -> &mut OnceLock<Arc<T>>,

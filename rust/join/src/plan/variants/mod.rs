@@ -13,8 +13,9 @@
 //!
 //! A number may be reused, since its new subscriptions are too new to see the stored nodes. `index.rs` finds the variants
 //! that hold at a node, and `inputs.rs` finds the values on which that answer depends. `optional.rs` gives a pattern
-//! node the tests that its subscribers need.
+//! node the tests that its subscribers need, and `acceptance.rs` checks them together.
 
+pub(crate) mod acceptance;
 pub(crate) mod index;
 pub(crate) mod inputs;
 pub(crate) mod optional;

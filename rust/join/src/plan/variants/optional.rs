@@ -18,7 +18,7 @@
 use super::{Test, VariantId};
 use crate::collections::persistent::IdList;
 use crate::plan::parts::{OperandId, Parts, PatternNode, PatternNodeId, Reading};
-use crate::plan::patterns::conjuncts::Field;
+use crate::plan::patterns::conjuncts::{Cost, Field};
 use crate::plan::patterns::measures::OMITTED;
 use crate::plan::patterns::paths::{PathId, Paths};
 use crate::plan::query::Query;
@@ -30,6 +30,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TestKey {
     pub(crate) field: Field,
+    pub(crate) cost: Cost,
     /// For a threshold, the condition with that threshold as its parameter. It is the only variant of its test, and the
     /// measure is a number instead of a set.
     pub(crate) comparison: Option<PathId>,
