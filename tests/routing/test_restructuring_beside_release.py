@@ -37,6 +37,9 @@ def start(site, links, table):
     routers[site].broker.register_many(table)
     return Interests.of(site, 1, table).queries
 
+def is_subscribed(site):
+    return site in routers[site].broker
+
 def learn(site, other, queries):
     routers[site].learn(Interests(other, 1, queries))
 
@@ -72,15 +75,17 @@ def _call(process, *call):
 def test_as_one_broker(processes):
     old, new = processes
     seen = Counter()
-    for number in range(200):
+    for number in range(500):
         world = World(pick := RandomPick(number), Constructing)
         sites = {site: old if pick.chance(40) else new for site in "abcde"}
         interests = {}
         for site, process in sites.items():
             queries = [pick.of(world.families).query() for _ in range(pick.below(2))]
             own = [Subscription(site, query, "xquery", world.namespaces) for query in queries]
-            world.one.register_many(own)
             interests[site] = _call(process, "start", site, LINKS, tabular.table_of(own))
+            # The release refuses newer syntax, such as `group by`, but must still pass on what other sites want.
+            if process is new or _call(process, "is_subscribed", site):
+                world.one.register_many(own)
         for site, process in sites.items():
             for other in sites.keys() - {site}:
                 _call(process, "learn", site, other, interests[other])
