@@ -231,6 +231,21 @@ def test_an_optional_equality_with_many_values_costs_one_more_copy() -> None:
     assert notified(broker, document(2, "reply")) == [0, 0, 4, 400]
 
 
+def test_a_saved_index_has_the_numbers_that_its_saved_state_uses(tmp_path) -> None:
+    rule = "/ticket#[id->a] FOLLOWED BY{a = b, 1 h} /note[id->b] FOLLOWED BY{b = c, 1 h} /reply[id->c]"
+    broker = broker_of(rule.replace("#", block) for block in ["[team = ('c', 'd')]", *BLOCKS])
+    broker.unregister(["0", "2"])
+    broker.publish_many([document(0, "ticket"), document(1, "note")])
+    broker.save_state(tmp_path / "joins.state")
+    broker.save(tmp_path / "joins.sdx")
+    loaded = Broker.load(tmp_path / "joins.sdx", SETTINGS)
+    # With other placements, restoring the state would compile all joins again.
+    assert loaded.index.join_placements() == broker.index.join_placements()
+    loaded.register("new", rule.replace("#", "[team = ('a', 'd')]"), language="xscl")
+    loaded.restore_state(tmp_path / "joins.state")
+    assert notified(loaded, document(2, "reply")) == [1, *range(3, len(BLOCKS) + 1)]
+
+
 def test_a_search_skips_the_subscribers_of_other_fields() -> None:
     def work(size: int) -> int:
         blocks = [f"[f{number % 10} > {number}]" for number in range(size)]

@@ -23,6 +23,7 @@ pub mod state;
 pub mod time;
 
 pub use plan::absences::doubts::relaxed;
+pub use plan::identity::placements::IndexPlacements;
 pub use plan::patterns::graph_minor::{filter_of, path_of};
 pub use plan::population::{Population, Sharing};
 pub use plan::registration::registry::{Joins, Transaction};

@@ -2,7 +2,8 @@
 //!
 //! It has two blocks (u64 length, bytes), each one Zstandard frame with a checksum. The first holds the schema, then
 //! groups of transformations and joins, and is read at every load. The second holds groups of filters, and is read only
-//! when the compiled layout is outdated. Inside, numbers are LEB128, and texts and lists follow their length.
+//! when the compiled layout is outdated. Since release 0.7.0, an index with joins has a third block, which holds their
+//! [placements](sardonyx_join::IndexPlacements) as one text. Inside, numbers are LEB128, and texts and lists follow their length.
 //!
 //! ```text
 //! group   = context number, [context, if that number is new], list of 0 or 1 streams, list of pieces,
@@ -17,6 +18,7 @@ use crate::subscriptions::Language;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
+use sardonyx_join::IndexPlacements;
 use std::io::{self, Write};
 use std::sync::Arc;
 
@@ -142,6 +144,17 @@ pub(super) fn filters(catalog: &[u8]) -> Read<Entries> {
     let mut blocks = Reader::new(catalog);
     blocks.block()?;
     FrameReader(Reader::new(&decompress(blocks.block()?)?)).groups()
+}
+
+/// The placements of the joins.
+pub(super) fn placements(catalog: &[u8]) -> Read<IndexPlacements> {
+    let mut blocks = Reader::new(catalog);
+    blocks.block()?;
+    blocks.block()?;
+    if blocks.is_empty() {
+        return Ok(IndexPlacements::default());
+    }
+    IndexPlacements::read(FrameReader(Reader::new(&decompress(blocks.block()?)?)).bytes()?)
 }
 
 fn decompress(frame: &[u8]) -> Read<Vec<u8>> {

@@ -40,6 +40,12 @@ pub(super) fn catalog(view: &View, filters: &Segment, schema: Option<&Schema>) -
     let tables = filters.view();
     (0..tables.signature_count()).try_for_each(|number| writer.signature(&tables.signature(number)))?;
     writer.frame.finish(&mut catalog)?;
+
+    if !view.joins.is_empty() {
+        let mut frame = FrameWriter::new()?;
+        frame.text(view.joins.index_placements())?;
+        frame.finish(&mut catalog)?;
+    }
     Ok(catalog.bytes)
 }
 

@@ -17,6 +17,7 @@ use sardonyx_index::bytes::Read;
 use sardonyx_index::schema::Schema;
 use sardonyx_index::segment::file::IndexFile;
 use sardonyx_index::segment::image::{self, LAYOUT};
+use sardonyx_join::IndexPlacements;
 use sardonyx_query::library::UNICODE_VERSION;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::{xquery, xscl};
@@ -81,6 +82,7 @@ impl Subscriptions {
         }
         let origin = Origin { content_hash: file.content_hash(), format: file.format(), recompiled };
         let (others, schema) = read_others(&file).map_err(damaged)?;
+        let placements = read_placements(&file, loading.sharing).map_err(damaged)?;
         if compiling.schema.is_none() && !schema.is_empty() {
             compiling.schema = Some(Arc::new(Schema::decode(&schema).map_err(damaged)?));
         }
@@ -91,13 +93,14 @@ impl Subscriptions {
         } else {
             sardonyx_index::Population::open(file)?
         };
-        opened.compile_others(others, loading.sharing, cost_limit).map_err(refused)?;
+        opened.compile_others(others, placements, loading.sharing, cost_limit).map_err(refused)?;
         Ok((opened, origin))
     }
 
     fn compile_others(
         &mut self,
         others: Entries,
+        mut placements: IndexPlacements,
         sharing: sardonyx_join::Sharing,
         cost_limit: u64,
     ) -> Result<(), String> {
@@ -118,7 +121,7 @@ impl Subscriptions {
                     let parsed = xscl::parser::parse(&query, &parsing).map_err(|error| refusal(&id, error))?;
                     let registration =
                         sardonyx_join::Registration { id: id.clone(), query, namespaces, stream, parsed };
-                    joins.add(registration).map_err(|error| refusal(&id, error))?;
+                    joins.add_saved(registration, &mut placements).map_err(|error| refusal(&id, error))?;
                 }
                 Language::XPath | Language::XPath3 => {
                     return Err(refusal(&id, "it is a filter among transformations and joins"));
@@ -139,6 +142,14 @@ fn read_others(file: &IndexFile) -> Read<(Entries, Vec<u8>)> {
         Some(legacy) => legacy.others(),
         None => catalog::others(file.catalog()?),
     }
+}
+
+/// An earlier level of sharing must reproduce the placements of an earlier release, so it ignores the saved ones.
+fn read_placements(file: &IndexFile, sharing: sardonyx_join::Sharing) -> Read<IndexPlacements> {
+    if sharing != sardonyx_join::Sharing::Conditions || Legacy::new(file.format(), file.bytes()).is_some() {
+        return Ok(IndexPlacements::default());
+    }
+    catalog::placements(file.catalog()?)
 }
 
 fn read_filters(file: &IndexFile) -> Read<Entries> {

@@ -2,13 +2,14 @@
 //!
 //! If `[cat = ('c3', 'c8')]` was the third list to be registered, stored nodes call it variant 2. A new process may
 //! register the lists in another order. So saved states and the plans of buckets record each placement, and the
-//! subscriptions are compiled again if their numbers differ.
+//! subscriptions are compiled again if their numbers differ. A saved index records the placements too, so that a restart
+//! from an index and a state compiles each subscription once.
 
-use crate::plan::pairs::step_groups::StepPlace;
+use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
 use crate::plan::patterns::split::SplitLevel;
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
-use crate::plan::subscription::{BlockLayout, Choice, Subscription, TablePlace};
+use crate::plan::subscription::{BlockLayout, Choice, RegisterError, Registration, Subscription, TablePlace};
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 
@@ -97,7 +98,60 @@ fn read_layout(reader: &mut Reader<'_>) -> Read<BlockLayout> {
     Ok(if places.is_empty() { BlockLayout::Whole } else { BlockLayout::Tables(places) })
 }
 
+/// The placements in a saved index, in the order of its joins. The default is for an index that has none.
+#[derive(Debug, Default)]
+pub struct IndexPlacements {
+    remaining: std::vec::IntoIter<Placement>,
+    separate_steps: Vec<(StepGroupId, u8)>,
+}
+
+impl IndexPlacements {
+    /// Decodes the result of [`Population::index_placements`].
+    ///
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn read(bytes: &[u8]) -> Read<IndexPlacements> {
+        let mut reader = Reader::new(bytes);
+        let placements = read_placements(&mut reader)?;
+        let separate_steps = reader.list(|reader| {
+            let structure = reader.take(size_of::<StepGroupId>())?.try_into().map_err(|_| Malformed("a step group"))?;
+            Ok((StepGroupId::from_le_bytes(structure), reader.take(1)?[0]))
+        })?;
+        Ok(IndexPlacements { remaining: placements.into_iter(), separate_steps })
+    }
+}
+
+fn read_placements(reader: &mut Reader<'_>) -> Read<Vec<Placement>> {
+    reader.list(|reader| Ok(Placement::decode(reader.block()?)?.0))
+}
+
 impl Population {
+    /// Encodes the [`IndexPlacements`].
+    pub fn index_placements(&self) -> Vec<u8> {
+        let mut writer = Writer { bytes: self.save_placements() };
+        let mut separate_steps = Vec::from_iter(&self.separate_steps);
+        separate_steps.sort_unstable();
+        writer.length(separate_steps.len());
+        for (structure, count) in separate_steps {
+            writer.bytes.extend(structure.to_le_bytes());
+            writer.bytes.push(*count);
+        }
+        writer.bytes
+    }
+
+    /// Like [`Self::add`], for the next join of a saved index.
+    ///
+    /// # Errors
+    /// As [`Self::add`].
+    pub fn add_saved(&mut self, registration: Registration, saved: &mut IndexPlacements) -> Result<(), RegisterError> {
+        let Some(Placement { layout, steps }) = saved.remaining.next() else { return self.add(registration) };
+        self.begin_edits();
+        for (structure, count) in saved.separate_steps.drain(..) {
+            self.separate_steps.insert_mut(structure, count);
+        }
+        self.insert(registration, Some(&layout), Some(&steps))
+    }
+
     pub(crate) fn placement(&self, subscription: &Subscription) -> Placement {
         Placement { layout: subscription.layout.clone(), steps: self.step_places(subscription) }
     }
@@ -120,7 +174,7 @@ impl Population {
     /// # Errors
     /// If the placements are malformed.
     pub fn with_saved_placements(&self, saved: &[u8]) -> Read<Population> {
-        let placements = Reader::new(saved).list(|reader| Ok(Placement::decode(reader.block()?)?.0))?;
+        let placements = read_placements(&mut Reader::new(saved))?;
         if placements.len() != self.len() {
             return Err(Malformed("the placements of joins are of another generation of the index"));
         }

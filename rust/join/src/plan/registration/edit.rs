@@ -95,7 +95,7 @@ impl Population {
     }
 
     /// Starts a new version, unless edits have begun already.
-    fn begin_edits(&mut self) {
+    pub(in crate::plan) fn begin_edits(&mut self) {
         if !std::mem::replace(&mut self.is_changing, true) {
             (self.version, self.edit_count) = (self.version + 1, 0);
         }
