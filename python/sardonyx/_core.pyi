@@ -44,6 +44,7 @@ __all__ = [
     "decode",
     "decompose",
     "displayed_text",
+    "document_notification_ids",
     "evaluate_xpath3",
     "evaluate_xquery",
     "for_libxml2",
@@ -1102,6 +1103,9 @@ def evaluate_xquery(
     cost_limit: int | None = None,
 ) -> str:
     """The result of one query on one document as XML text, by the exact evaluator: the oracle of all strategies."""
+
+def document_notification_ids(document_id: bytes, subscription_ids: Sequence[str]) -> list[str]:
+    """Like `notification_ids`, for one document whose id is given in UTF-8."""
 
 def notification_ids(document_ids: Any, subscription_ids: Any) -> Any:
     """The `notification_id` of each pair, as an Arrow string array.

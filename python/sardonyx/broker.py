@@ -45,10 +45,10 @@ from sardonyx.model import (
     GivenNamespaces,
     Language,
     MatchedNode,
-    Notification,
     Subscription,
     with_empty_prefix,
 )
+from sardonyx.notification_objects import of_document
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport, omitted_nodes
 from sardonyx.settings import BrokerSettings, GivenDuration, JoinSettings, MatcherName
 from sardonyx.subscriptions import tabular, unreadable
@@ -496,10 +496,10 @@ class Broker(BrokerInternals):
                 if not found:
                     return _NO_MATCH
                 ids.observe([(name, document.stream)])
-                notifications = tuple(
-                    Notification(name, who, ids.make(name, who, document.stream), result) for who, result in found
-                )
-                return PublishReport(notifications, (), 1)
+                subscription_ids = [subscription_id for subscription_id, _ in found]
+                results = [result for _, result in found]
+                made_ids = ids.make_list(name, subscription_ids, document.stream)
+                return PublishReport(tuple(of_document(name, subscription_ids, made_ids, results)), (), 1)
         return self.publish_many([document], threads=1)
 
     def publish_many(

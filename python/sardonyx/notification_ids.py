@@ -18,7 +18,7 @@ import hashlib
 import logging
 import os
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Literal, cast, get_args
 
 import pyarrow as pa
@@ -76,6 +76,13 @@ class NotificationIds:
         """The id of a filter's or transformation's notification."""
         plain = notification_id(document_id, subscription_id)
         return _with_stream(plain, stream) if self.rule == "with_stream" else plain
+
+    def make_list(self, document_id: str, subscription_ids: Sequence[str], stream: str | None) -> list[str]:
+        """`make` for one document and many subscriptions."""
+        plain = _core.document_notification_ids(document_id.encode("utf-8", "surrogatepass"), subscription_ids)
+        if self.rule != "with_stream" or not stream:
+            return plain
+        return _core.document_notification_ids(stream.encode("utf-8", "surrogatepass"), plain)
 
     def make_array(self, document_ids: pa.Array, subscription_ids: pa.Array, streams: pa.Array) -> pa.Array:
         """`make` for string arrays of equal length."""

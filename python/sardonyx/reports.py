@@ -15,6 +15,7 @@ from sardonyx.compat.members import SECONDS, OldDuration, OldRefused
 from sardonyx.display import Displayed
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification
 from sardonyx.notification_ids import NotificationIds
+from sardonyx.notification_objects import of_document
 
 __all__ = [
     "ERRORS_SCHEMA",
@@ -204,11 +205,11 @@ class MatchReport(Displayed, OldDuration):
         ids = ids or NotificationIds()
         rows = list(zip(document_ids, streams or [None] * self.documents, self.ids(), self.results(), strict=True))
         ids.observe((name, stream) for name, stream, found, _ in rows if found)
-        return [
-            Notification(name, subscription_id, ids.make(name, subscription_id, stream), results.get(subscription_id))
-            for name, stream, found, results in rows
-            for subscription_id in found
-        ]
+        notifications: list[Notification] = []
+        for name, stream, found, results in rows:
+            if found:
+                notifications += of_document(name, found, ids.make_list(name, found, stream), map(results.get, found))
+        return notifications
 
     def dead_letters(self, document_ids: Sequence[str | None] | None = None) -> list[DeadLetter]:
         """The errors, and then those of fields, as dead letters.

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import groupby, repeat
+from itertools import groupby, pairwise, repeat
 from typing import Any, Literal, NamedTuple
 
 import pyarrow as pa
@@ -16,6 +16,7 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.joins.reception import Arrived
 from sardonyx.model import JOIN_ERRORS, DeadLetter, Document, Notification, from_microseconds
+from sardonyx.notification_objects import from_rows
 
 __all__ = [
     "DATE_AS_NUMBER",
@@ -329,19 +330,7 @@ def _notifications(table: pa.RecordBatch) -> list[Notification]:
         keys = (tuple(key or ()) for key in table["key"].to_pylist())
     causes = table["uncertainty"]
     uncertainties = causes.to_pylist() if causes.null_count < len(causes) else repeat(None)
-    return [
-        Notification(
-            document_id=ids[end - 1],
-            subscription_id=subscription_id,
-            notification_id=notification_id,
-            result=texts[-1 if text is None else text],
-            documents=tuple(ids[start:end]),
-            kind=kind,
-            due=time,
-            key=key,
-            uncertainty=uncertainty,
-        )
-        for start, end, subscription_id, notification_id, text, kind, time, key, uncertainty in zip(
-            ends, ends[1:], *columns, results.indices.to_pylist(), kinds, due, keys, uncertainties, strict=False
-        )
-    ]
+    tuples = [tuple(ids[start:end]) for start, end in pairwise(ends)]
+    last_ids = [own[-1] for own in tuples]
+    xml = [texts[-1 if text is None else text] for text in results.indices.to_pylist()]
+    return from_rows(zip(last_ids, *columns, xml, tuples, kinds, due, keys, uncertainties, strict=False))

@@ -84,6 +84,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(transformations::evaluate_xpath3, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xquery, module)?)?;
     module.add_function(wrap_pyfunction!(joins::in_step::join_in_step, module)?)?;
+    module.add_function(wrap_pyfunction!(notifications::document_notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(search::visible_text, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_spans, module)?)?;

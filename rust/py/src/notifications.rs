@@ -11,11 +11,12 @@ use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
+use pyo3::types::PyString;
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
 /// BLAKE2b-128 over the length-prefixed parts, in lower-case hexadecimal.
-fn notification_id(document_id: &str, subscription_id: &str, position: u64, into: &mut String) {
+fn notification_id(document_id: &[u8], subscription_id: &[u8], position: u64, into: &mut String) {
     let mut hash = Blake2b::<U16>::new();
     for part in [document_id, subscription_id] {
         hash.update((part.len() as u64).to_le_bytes());
@@ -55,12 +56,28 @@ pub(crate) fn notification_ids(py: Python<'_>, document_ids: Chunks, subscriptio
         let mut id = String::with_capacity(32);
         for (document, subscription) in documents.zip(subscriptions) {
             id.clear();
-            notification_id(document.unwrap_or(""), subscription.unwrap_or(""), 0, &mut id);
+            notification_id(document.unwrap_or("").as_bytes(), subscription.unwrap_or("").as_bytes(), 0, &mut id);
             ids.append_value(&id);
         }
         Ok(ids.finish())
     })?;
     to_pyarrow(py, &ids)
+}
+
+/// The notification ids of one document for some subscriptions, with result position 0. The document's id is given in
+/// UTF-8, since it may have lone surrogates.
+#[pyfunction]
+pub(crate) fn document_notification_ids<'py>(
+    document_id: &[u8],
+    subscription_ids: Vec<Bound<'py, PyString>>,
+) -> PyResult<Vec<Bound<'py, PyString>>> {
+    let mut id = String::with_capacity(32);
+    let made = subscription_ids.iter().map(|subscription_id| {
+        id.clear();
+        notification_id(document_id, subscription_id.to_str()?.as_bytes(), 0, &mut id);
+        Ok(PyString::new(subscription_id.py(), &id))
+    });
+    made.collect()
 }
 
 /// BLAKE2b-128 of each payload, in lower-case hexadecimal.

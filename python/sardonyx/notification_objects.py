@@ -1,0 +1,49 @@
+"""Makes many `Notification` objects at once.
+
+The constructor of a frozen dataclass calls `object.__setattr__` for each field, which takes longer than matching the
+document and hashing the id. So the fields are set in a mutable object with the same slots, whose class is then changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from sardonyx.model import Notification
+
+__all__ = ["from_rows", "of_document"]
+
+
+class _Mutable:
+    __slots__ = Notification.__slots__
+
+
+def from_rows(rows: Iterable[tuple[Any, ...]]) -> list[Notification]:
+    """Each row has a value for every field of `Notification`, in their order."""
+    notifications = []
+    for row in rows:
+        made: Any = _Mutable()
+        (
+            made.document_id,
+            made.subscription_id,
+            made.notification_id,
+            made.result,
+            made.documents,
+            made.kind,
+            made.due,
+            made.key,
+            made.uncertainty,
+        ) = row
+        made.__class__ = Notification
+        notifications.append(made)
+    return notifications
+
+
+def of_document(
+    document_id: str, subscription_ids: Iterable[str], notification_ids: Iterable[str], results: Iterable[str | None]
+) -> list[Notification]:
+    """The notifications of filters and transformations for one document."""
+    return from_rows(
+        (document_id, subscription_id, notification_id, result, (), "match", None, (), None)
+        for subscription_id, notification_id, result in zip(subscription_ids, notification_ids, results, strict=True)
+    )
