@@ -23,7 +23,9 @@ def built(commit: str) -> Path:
             archive = subprocess.run(["git", "archive", commit], cwd=_REPOSITORY, check=True, capture_output=True)
             subprocess.run(["tar", "-x", "-C", work], input=archive.stdout, check=True)
             command = [sys.executable, "-m", "maturin", "build", "--locked", "--profile", "dev", "--out", "dist"]
-            unoptimised = {"CARGO_PROFILE_DEV_OPT_LEVEL": "0", "CARGO_PROFILE_DEV_DEBUG": "0"}
+            # Integers wrap around, as they do in the released wheels.
+            options = {"OPT_LEVEL": "0", "DEBUG": "0", "OVERFLOW_CHECKS": "false"}
+            unoptimised = {f"CARGO_PROFILE_DEV_{name}": value for name, value in options.items()}
             path = {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
             subprocess.run(command, cwd=work, check=True, env=os.environ | unoptimised | path)
             (wheel,) = Path(work, "dist").iterdir()

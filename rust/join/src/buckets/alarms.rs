@@ -233,8 +233,8 @@ impl Shard {
         }
         for (_, notification) in &outcome.notifications {
             let Some(set) = set_of(&notification.subscription_id).and_then(|id| watermarks.set(id)) else { continue };
-            if watermarks.target(set).is_none_or(|target| notification.time >= target) {
-                self.record_emitted(notification.notification_id, set.id, notification.time);
+            if watermarks.target(set).is_none_or(|target| notification.content.time >= target) {
+                self.record_emitted(notification.notification_id, set.id, notification.content.time);
             }
         }
     }

@@ -565,7 +565,7 @@ fn ring_for_targets(
 }
 
 fn outcome_bytes(outcome: &Outcome) -> usize {
-    let results = outcome.notifications.iter().filter_map(|(_, notification)| notification.result.as_deref());
+    let results = outcome.notifications.iter().filter_map(|(_, notification)| notification.content.result.as_deref());
     results.map(str::len).sum::<usize>() + NOTIFICATION_BYTES * (outcome.notifications.len() + outcome.failures.len())
 }
 

@@ -72,7 +72,7 @@ impl DocumentMarks {
     /// Returns the marks of a notification. If `readers` is given and the notification is published, its derived
     /// document inherits those marks.
     pub(super) fn notification_marks(&mut self, notification: &Notification, readers: Option<&Population>) -> Marks {
-        let marks = self.marks(notification.documents.iter().map(|id| &**id));
+        let marks = self.marks(notification.content.documents.iter().map(|id| &**id));
         let subscription = readers.and_then(|population| population.find(&notification.subscription_id));
         if subscription.is_some_and(|subscription| subscription.publish.is_some()) {
             self.derived.insert(hexadecimal(&notification.notification_id).to_string(), marks.clone());

@@ -28,7 +28,7 @@ use crate::plan::query::SubscriptionId;
 use crate::state::StateFull;
 use crate::state::admission::{Admission, ArrivedDocument, UNKNOWN_CONTENT};
 use crate::state::results::failure::{Failure, FailureReason};
-use crate::state::results::notification::Notification;
+use crate::state::results::notification::{Notification, NotificationContent};
 use crate::state::results::query_result::QueryResult;
 use crate::state::settings::Settings;
 use crate::state::uncertainty::inherited::document_carrier;
@@ -102,14 +102,14 @@ pub(super) fn emit_released(
 ) -> Outcome {
     let TimerRun { number, now, output, .. } = *run;
     let Some(recipient) = population.number_of(&notification.subscription_id) else { return Outcome::default() };
-    let trigger = Trigger { number, time: notification.time, now, output, allowance: 0 };
+    let trigger = Trigger { number, time: notification.content.time, now, output, allowance: 0 };
     let mut outcome = within_budget(population, engine, trigger, Vec::new(), &|attempt| {
         if !attempt.budget.is_excluded(&attempt.payer(recipient)) {
             attempt.emit(recipient, notification.clone(), || keys.clone());
         }
         true
     });
-    outcome.attribute_to_timer(number, notification.documents.last(), notification.time);
+    outcome.attribute_to_timer(number, notification.content.documents.last(), notification.content.time);
     outcome
 }
 
@@ -186,7 +186,7 @@ fn run_attempts(
             counts_only: output.counts_only,
             budget: &mut budget,
             renderer: ResultRenderer::new(now),
-            shared_xml: HashMap::default(),
+            shared_contents: HashMap::default(),
             outcome: Outcome::default(),
             derived: VecDeque::new(),
             rows: Vec::new(),
@@ -266,8 +266,8 @@ pub(super) struct Attempt<'h> {
     pub(super) counts_only: bool,
     pub(super) budget: &'h mut Budget,
     pub(super) renderer: ResultRenderer,
-    /// The XML that several subscriptions share, by the first of them and the address of the result.
-    pub(super) shared_xml: HashMap<(SubscriptionId, *const QueryResult), Arc<str>, FixedState>,
+    /// The contents that several subscriptions share, by the first of them and the address of the result.
+    pub(super) shared_contents: HashMap<(SubscriptionId, *const QueryResult), Arc<NotificationContent>, FixedState>,
     pub(super) outcome: Outcome,
     /// The derived documents that have not been joined yet.
     pub(super) derived: VecDeque<DerivedDocument>,

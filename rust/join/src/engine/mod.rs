@@ -6,6 +6,7 @@
 
 pub(crate) mod attempts;
 mod catch_up;
+mod deliveries;
 mod expiry;
 pub mod firing;
 mod joining;

@@ -4,21 +4,22 @@
 //! added to the outcome. With `PUBLISH`, its XML is also queued as a derived document.
 
 use super::attempts::Attempt;
+use super::deliveries::{Deliveries, Delivery, Recipient};
 use super::outcome::{DerivedDocument, Warning};
 use super::render::PARSED_BYTES_PER_UNIT;
+use crate::collections::cache_lines::{prefetch, prefetch_text};
 use crate::operators::quiet::burst::Burst;
 use crate::plan::budget::Payer;
 use crate::plan::parts::QueryId;
 use crate::plan::query::SubscriptionId;
-use crate::plan::subscription::{ResultTemplate, Subscription};
 use crate::state::results::failure::Failure;
-use crate::state::results::notification::{Notification, NotificationKind, hexadecimal};
+use crate::state::results::notification::{Notification, NotificationContent, NotificationKind, hexadecimal};
 use crate::state::results::query_result::{QueryResult, Uncertainty, notification_id};
 use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_transform::error::TransformError;
-use smallvec::SmallVec;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Costs in budget units. A notification also pays for each of its documents.
@@ -33,89 +34,62 @@ const FREE_BYTES: usize = 512;
 /// The cost of joining a derived document, in addition to parsing it.
 const DERIVED_DOCUMENT_COST: u64 = 1_000;
 
-/// A subscription that gets the results of a query.
-#[derive(Clone, Copy, Debug)]
-struct Recipient {
-    number: SubscriptionId,
-    /// The first of several subscriptions that get identical XML.
-    shares_with: Option<SubscriptionId>,
-}
-
-type Recipients = SmallVec<[Recipient; 2]>;
-
-impl Attempt<'_> {
+impl<'h> Attempt<'h> {
     /// Builds a notification for each result and each of its subscriptions, in the order of subscription ids and
     /// documents.
     pub(super) fn notify_all(&mut self, found: &[QueryResult]) {
         if found.is_empty() {
             return;
         }
-        let population = self.population;
-        let results = self.engine.state.with_inherited_uncertainty(population, found);
+        let results = self.engine.state.with_inherited_uncertainty(self.population, found);
         let results = self.log_quiet_results(results);
-        let is_alone = results.len() == 1;
-        let mut deliveries = SmallVec::<[(Recipient, &QueryResult); 2]>::new();
-        let mut known: HashMap<QueryId, Recipients, FixedState> = HashMap::default();
-        for found in results.iter() {
-            if self.budget.cost.is_exhausted() {
-                return;
-            }
-            let length: usize = found.named_documents().iter().map(|document| NAME_BYTES + document.id.len()).sum();
-            let (mut bytes, mut cost) =
-                (NOTIFICATION_BYTES + length, NOTIFICATION_COST + BLOCK_COST * found.named_documents().len() as u64);
-            let mut first = || {
-                (bytes, cost) = (bytes.saturating_sub(FREE_BYTES), 0);
-                self.recipients(found.query)
-            };
-            let recipients = if is_alone { &first() } else { &*known.entry(found.query).or_insert_with(first) };
-            let applies = |recipient: &&Recipient| {
-                (found.since..=found.version).contains(&population.subscriptions()[recipient.number].since)
-                    && found.only_for.as_ref().is_none_or(|numbers| numbers.binary_search(&recipient.number).is_ok())
-            };
-            for recipient in recipients.iter().filter(applies) {
-                let payer = self.payer(recipient.number);
-                if self.budget.output.charge(payer.clone(), bytes as u64) && self.budget.cost.charge(payer, cost) {
-                    deliveries.push((*recipient, found));
-                }
-            }
+        let Some(mut deliveries) = self.charge_deliveries(&results) else { return };
+        deliveries.sort(&results);
+        if !self.counts_only {
+            self.outcome.notifications.reserve(deliveries.list.len());
         }
-        let by_name = |(Recipient { number: subscription, .. }, found): &(Recipient, &QueryResult)| {
-            let documents: Vec<_> =
-                found.documents.iter().map(|document| (document.id.clone(), document.time)).collect();
-            (population.subscriptions()[*subscription].id.clone(), documents, found.nodes.clone())
-        };
-        deliveries.sort_by_cached_key(by_name);
-        for (recipient, found) in deliveries {
-            self.notify(recipient, found);
+        let recipient_at =
+            |at: usize| deliveries.list.get(at).map(|next| deliveries.recipients[next.recipient as usize]);
+        for (at, delivery) in deliveries.list.iter().enumerate() {
+            // The subscriptions are scattered in memory. These loads overlap with hashing the id.
+            recipient_at(at + 2).inspect(|later| prefetch(&later.subscription.id));
+            recipient_at(at + 1).inspect(|next| prefetch_text(&next.subscription.id));
+            self.notify(deliveries.recipients[delivery.recipient as usize], &results[delivery.result as usize]);
         }
-        self.shared_xml.clear();
+        self.shared_contents.clear();
     }
 
-    /// Returns the subscriptions of a query that the budget has not excluded.
-    fn recipients(&self, query: QueryId) -> Recipients {
-        let population = self.population;
-        let subscriptions = population.queries()[query].subscriptions.iter().copied();
-        let subscriptions = subscriptions.filter(|number| !self.budget.is_excluded(&Payer::Subscription(*number)));
-        let mut recipients: Recipients = subscriptions.map(|number| Recipient { number, shares_with: None }).collect();
-        if recipients.len() > 1 {
-            // Subscriptions share their XML if they use the default result, or have the same query text.
-            let mut firsts: HashMap<Vec<u8>, usize, FixedState> = HashMap::default();
-            for at in 0..recipients.len() {
-                let subscription = &population.subscriptions()[recipients[at].number];
-                let template_key =
-                    if matches!(subscription.template, ResultTemplate::Roots) && subscription.total.is_none() {
-                        Vec::new()
-                    } else {
-                        subscription.identity()
-                    };
-                let first = *firsts.entry(template_key).or_insert(at);
-                if first != at {
-                    let number = recipients[first].number;
-                    (recipients[first].shares_with, recipients[at].shares_with) = (Some(number), Some(number));
+    /// Lists the notifications that the budget pays for. Returns `None` if the attempt has used up its work.
+    fn charge_deliveries(&mut self, results: &[QueryResult]) -> Option<Deliveries<'h>> {
+        let mut deliveries = Deliveries::default();
+        let mut known: HashMap<QueryId, Range<usize>, FixedState> = HashMap::default();
+        for (result, found) in (0..).zip(results) {
+            if self.budget.cost.is_exhausted() {
+                return None;
+            }
+            let length: usize = found.named_documents().iter().map(|document| NAME_BYTES + document.id.len()).sum();
+            let mut bytes = NOTIFICATION_BYTES + length;
+            let mut cost = NOTIFICATION_COST + BLOCK_COST * found.named_documents().len() as u64;
+            let mut first = || {
+                bytes = bytes.saturating_sub(FREE_BYTES);
+                cost = 0;
+                deliveries.add_recipients(self.population, found.query, self.budget)
+            };
+            let positions =
+                if results.len() == 1 { first() } else { known.entry(found.query).or_insert_with(first).clone() };
+            let has_several = self.population.queries()[found.query].subscriptions.len() > 1;
+            for position in positions {
+                let Recipient { number, subscription, .. } = deliveries.recipients[position];
+                let applies = (found.since..=found.version).contains(&subscription.since)
+                    && found.only_for.as_ref().is_none_or(|numbers| numbers.binary_search(&number).is_ok());
+                let payer = || if has_several { Payer::Subscription(number) } else { Payer::Query(found.query) };
+                if applies && self.budget.output.charge(payer(), bytes as u64) && self.budget.cost.charge(payer(), cost)
+                {
+                    deliveries.list.push(Delivery { recipient: position as u32, result });
                 }
             }
         }
-        recipients
+        Some(deliveries)
     }
 
     /// The only subscription of a query shares that query's account.
@@ -127,30 +101,35 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns the XML of a notification, or `None` if the budget runs out. The query pays once for shared XML.
-    fn result_xml(&mut self, recipient: Recipient, result: &QueryResult) -> Result<Option<Arc<str>>, TransformError> {
-        let subscription = &self.population.subscriptions()[recipient.number];
-        let Some(first) = recipient.shares_with else {
-            let payer = self.payer(recipient.number);
-            return Ok(self.renderer.render(subscription, result, self.budget, &payer)?.map(Arc::from));
-        };
-        if let Some(text) = self.shared_xml.get(&(first, std::ptr::from_ref(result))) {
-            return Ok(Some(text.clone()));
+    /// Returns the content of a notification, with XML if that is wanted or published, or `None` if the budget runs out.
+    /// The query pays once for a content that several subscriptions share.
+    fn content(
+        &mut self,
+        Recipient { number, subscription, shares_with }: Recipient<'_>,
+        result: &QueryResult,
+    ) -> Result<Option<Arc<NotificationContent>>, TransformError> {
+        let shared = shares_with.map(|first| (first, std::ptr::from_ref(result)));
+        if let Some(content) = shared.and_then(|key| self.shared_contents.get(&key)) {
+            return Ok(Some(content.clone()));
         }
-        let payer = Payer::Query(subscription.last_step());
-        let xml: Option<Arc<str>> = self.renderer.render(subscription, result, self.budget, &payer)?.map(Arc::from);
-        if let Some(text) = &xml {
-            self.shared_xml.insert((first, std::ptr::from_ref(result)), text.clone());
+        let mut xml = None;
+        if self.engine.state.settings.results || subscription.publish.is_some() {
+            let payer = if shared.is_some() { Payer::Query(subscription.last_step()) } else { self.payer(number) };
+            let Some(text) = self.renderer.render(subscription, result, self.budget, &payer)? else { return Ok(None) };
+            xml = Some(text.into());
         }
-        Ok(xml)
+        let content = Arc::new(NotificationContent::of(self.population, subscription, result, xml));
+        if let Some(key) = shared {
+            self.shared_contents.insert(key, content.clone());
+        }
+        Ok(Some(content))
     }
 
-    fn notify(&mut self, recipient: Recipient, result: &QueryResult) {
-        let subscription = &self.population.subscriptions()[recipient.number];
+    fn notify(&mut self, recipient: Recipient<'_>, result: &QueryResult) {
         if self.population.queries()[result.query].key.quiet.is_some() {
-            return self.hold_for_quiet_period(recipient, subscription, result);
+            return self.hold_for_quiet_period(recipient, result);
         }
-        let id = notification_id(&subscription.id, result);
+        let id = notification_id(&recipient.subscription.id, result);
         if let Some(notification) = self.notification(recipient, result, id).filter(|_| !self.was_emitted(&id)) {
             self.emit(recipient.number, notification, || {
                 result.crossing.as_ref().map(|crossing| key_digests(&crossing.key)).unwrap_or_default()
@@ -164,7 +143,8 @@ impl Attempt<'_> {
     }
 
     /// Queues a result for its subscription's quiet period.
-    fn hold_for_quiet_period(&mut self, recipient: Recipient, subscription: &Subscription, result: &QueryResult) {
+    fn hold_for_quiet_period(&mut self, recipient: Recipient<'_>, result: &QueryResult) {
+        let subscription = recipient.subscription;
         let values = &result.quiet_values(self.population);
         let (id, partition) = (notification_id(&subscription.id, result), &self.engine.state.partition);
         if partition.as_ref().is_some_and(|partition| !partition.owns_quiet_key(result.query, values))
@@ -180,28 +160,26 @@ impl Attempt<'_> {
         self.quiet_results.push((Burst::of(self.population, subscription, values, notification), documents));
     }
 
-    /// Builds a notification, with XML if that is wanted or published. Returns `None` if the constructor fails or the
-    /// budget runs out.
+    /// Returns `None` if the constructor fails or the budget runs out.
     fn notification(
         &mut self,
-        recipient: Recipient,
+        recipient: Recipient<'_>,
         found: &QueryResult,
         notification_id: [u8; 16],
     ) -> Option<Notification> {
-        let subscription = &self.population.subscriptions()[recipient.number];
-        let result = if self.engine.state.settings.results || subscription.publish.is_some() {
-            match self.result_xml(recipient, found) {
-                Ok(text) => Some(text?),
-                Err(error) => {
-                    let failure = Failure::new(self.number, subscription.id.clone(), error.into());
-                    self.outcome.failures.push(failure.of_result(found));
-                    return None;
-                }
+        let subscription_id = recipient.subscription.id.clone();
+        match self.content(recipient, found) {
+            Ok(content) => Some(Notification {
+                subscription_id,
+                notification_id,
+                uncertainty: found.uncertainty,
+                content: content?,
+            }),
+            Err(error) => {
+                self.outcome.failures.push(Failure::new(self.number, subscription_id, error.into()).of_result(found));
+                None
             }
-        } else {
-            None
-        };
-        Some(Notification::of(self.population, subscription, found, notification_id, result))
+        }
     }
 
     /// Adds a notification to the outcome, and publishes its result if its subscription asks for that.
@@ -212,18 +190,18 @@ impl Attempt<'_> {
         keys: impl FnOnce() -> KeyDigests,
     ) {
         let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
-        if state.has_missed_derived(self.population, subscription, notification.time)
-            || (!state.missed.is_empty()
-                && state.has_missed(self.population, subscription, (&keys(), &notification.key), notification.time))
+        let NotificationContent { time, kind, ref key, ref result, .. } = *notification.content;
+        if state.has_missed_derived(self.population, subscription, time)
+            || (!state.missed.is_empty() && state.has_missed(self.population, subscription, (&keys(), key), time))
         {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
         }
-        if notification.kind == NotificationKind::Absence
-            && self.engine.absences.looks_back_before_beginning(self.population, state, subscription, notification.time)
+        if kind == NotificationKind::Absence
+            && self.engine.absences.looks_back_before_beginning(self.population, state, subscription, time)
         {
             notification.uncertainty.get_or_insert(Uncertainty::BeforeStart);
         }
-        if let (Some(stream), Some(text)) = (&subscription.publish, &notification.result) {
+        if let (Some(stream), Some(text)) = (&subscription.publish, result) {
             let (payer, cost) =
                 (self.payer(number), DERIVED_DOCUMENT_COST + (text.len() / PARSED_BYTES_PER_UNIT) as u64);
             if !self.budget.cost.charge(payer.clone(), cost) || !self.budget.output.charge(payer, text.len() as u64) {
@@ -231,7 +209,7 @@ impl Attempt<'_> {
             }
             let (stream, id, text) =
                 (stream.clone(), hexadecimal(&notification.notification_id).to_string(), text.clone());
-            let Notification { time, uncertainty, .. } = notification;
+            let uncertainty = notification.uncertainty;
             if uncertainty.is_some() && self.engine.state.can_suppress(self.population, &stream) {
                 self.outcome.warnings.push(Warning::UncertainResult(subscription.id.clone()));
             }
@@ -241,8 +219,8 @@ impl Attempt<'_> {
             self.outcome.count += 1;
             return;
         }
-        if !self.engine.state.settings.results {
-            notification.result = None;
+        if !self.engine.state.settings.results && notification.content.result.is_some() {
+            Arc::make_mut(&mut notification.content).result = None;
         }
         self.outcome.notifications.push((self.number, notification));
     }

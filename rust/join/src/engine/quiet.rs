@@ -13,7 +13,7 @@ use crate::plan::quiet::classes::QuietId;
 use crate::plan::quiet::groups::QuietGroup;
 use crate::plan::quiet::members::{Audience, GroupResult};
 use crate::plan::quiet::merging::{QueryMembers, merge_audiences};
-use crate::state::results::notification::Notification;
+use crate::state::results::notification::{Notification, NotificationContent};
 use crate::state::results::query_result::{QueryResult, write_id_suffix};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -222,10 +222,13 @@ impl Attempt<'_> {
             }
         }
         if may_notify {
-            held = vec![HeldResult {
-                notification: Notification::of(population, member, result, [0; 16], xml),
-                id_suffix: id_suffix_of(result),
-            }];
+            let notification = Notification {
+                subscription_id: member.id.clone(),
+                notification_id: [0; 16],
+                uncertainty: result.uncertainty,
+                content: Arc::new(NotificationContent::of(population, member, result, xml)),
+            };
+            held = vec![HeldResult { notification, id_suffix: id_suffix_of(result) }];
         }
         let entry = TimelineEntry { time, audience: audience.clone(), is_released: false, held };
         self.logged_results.push(((id, values, entry), documents));

@@ -67,7 +67,7 @@ pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documen
     let time = if last.kind == OperatorKind::Absence { latest.saturating_add(last.window) } else { latest };
     let is_joined = outcome.notifications.iter().any(|(_, notification)| {
         let ids = required.iter().map(|document| document.id);
-        notification.time == time && notification.documents.iter().map(|id| &**id).eq(ids)
+        notification.content.time == time && notification.content.documents.iter().map(|id| &**id).eq(ids)
     });
     Trial { is_joined, changes: Vec::new(), failures: outcome.failures }
 }

@@ -116,6 +116,8 @@ pub(crate) struct ResourceBudget {
     accounts: HashMap<Payer, Account, FixedState>,
     /// The first charges of the first attempt. They are booked to accounts only if there is a second attempt.
     unbooked: Vec<(Payer, u64)>,
+    /// Likewise, the further charges to subscriptions, since one result may have thousands of recipients.
+    unbooked_subscriptions: Vec<(SubscriptionId, u64)>,
 }
 
 impl ResourceBudget {
@@ -127,6 +129,7 @@ impl ResourceBudget {
             is_short: false,
             accounts: HashMap::default(),
             unbooked: Vec::new(),
+            unbooked_subscriptions: Vec::new(),
         }
     }
 
@@ -135,11 +138,20 @@ impl ResourceBudget {
     #[inline]
     pub(crate) fn charge(&mut self, payer: Payer, amount: u64) -> bool {
         let total = self.spent.saturating_add(amount);
-        if self.default_allowance < u64::MAX || total > self.limit || self.unbooked.len() == MAX_UNBOOKED_CHARGES {
+        if self.default_allowance < u64::MAX || total > self.limit {
             return self.charge_account(payer, amount);
         }
-        self.unbooked.reserve_exact(MAX_UNBOOKED_CHARGES - self.unbooked.len());
-        self.unbooked.push((payer, amount));
+        if self.unbooked.len() < MAX_UNBOOKED_CHARGES {
+            self.unbooked.reserve_exact(MAX_UNBOOKED_CHARGES - self.unbooked.len());
+            self.unbooked.push((payer, amount));
+        } else if let Payer::Subscription(number) = payer {
+            match self.unbooked_subscriptions.last_mut() {
+                Some((last, sum)) if *last == number => *sum += amount,
+                _ => self.unbooked_subscriptions.push((number, amount)),
+            }
+        } else {
+            return self.charge_account(payer, amount);
+        }
         self.spent = total;
         true
     }
@@ -197,7 +209,9 @@ impl ResourceBudget {
     /// Starts the next attempt with a new limit, and returns the payers that it excludes. Payers are admitted, cheapest
     /// first, until their estimated needs fill three quarters of the limit.
     fn restart(&mut self, limit: u64, is_last: bool) -> Vec<Payer> {
-        for (payer, amount) in self.unbooked.drain(..) {
+        let subscriptions = std::mem::take(&mut self.unbooked_subscriptions).into_iter();
+        let subscriptions = subscriptions.map(|(number, amount)| (Payer::Subscription(number), amount));
+        for (payer, amount) in self.unbooked.drain(..).chain(subscriptions) {
             self.accounts.entry(payer).or_insert(Account { allowance: u64::MAX, ..Account::default() }).spent += amount;
         }
         for account in self.accounts.values_mut().filter(|account| account.allowance > 0) {

@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// Roughly the bytes of the notifications, with a copy of a result for each.
 fn size_of_notifications(outcome: &Outcome) -> usize {
-    outcome.notifications.iter().map(|(_, own)| ROW_SIZE + own.result.as_deref().map_or(0, str::len)).sum()
+    outcome.notifications.iter().map(|(_, own)| ROW_SIZE + own.content.result.as_deref().map_or(0, str::len)).sum()
 }
 
 /// Gives a document to one reader; `shared` has the roots that its earlier readers have serialised.

@@ -3,16 +3,17 @@
 use super::add_errors;
 use crate::errors::{Failed, arrow_error};
 use crate::matches::ErrorTable;
-use arrow_array::builder::{ArrayBuilder, Int64Builder, LargeStringBuilder, ListBuilder, StringBuilder, UInt32Builder};
+use arrow_array::builder::{Int64Builder, LargeStringBuilder, ListBuilder, StringBuilder, UInt32Builder};
 use arrow_array::types::UInt32Type;
-use arrow_array::{ArrayRef, DictionaryArray, Int64Array, RecordBatch, StringArray};
+use arrow_array::{ArrayRef, DictionaryArray, Int64Array, RecordBatch, StringArray, UInt32Array};
 use arrow_pyarrow::ToPyArrow;
 use arrow_schema::ArrowError;
+use foldhash::fast::FixedState;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyDict;
 use sardonyx_join::engine::outcome::{Outcome, Warning};
-use sardonyx_join::state::results::notification::{NotificationKind, hexadecimal};
+use sardonyx_join::state::results::notification::{Notification, NotificationContent, NotificationKind, hexadecimal};
 use sardonyx_join::state::results::query_result::Uncertainty;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -74,59 +75,66 @@ pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_,
 }
 
 fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
-    let (count, all) = (outcome.notifications.len(), || outcome.notifications.iter().map(|(_, one)| one));
-    let mut documents = UInt32Builder::with_capacity(count);
+    let count = outcome.notifications.len();
+    let contents = || outcome.notifications.iter().map(|(_, notification)| &*notification.content);
     let mut subscriptions = StringBuilder::with_capacity(count, 16 * count);
     let mut names = StringBuilder::with_capacity(count, 32 * count);
     let mut ids = ListBuilder::with_capacity(StringBuilder::with_capacity(2 * count, 32 * count), count);
     let mut nodes = ListBuilder::with_capacity(UInt32Builder::with_capacity(2 * count), count);
-    let unshared = all().filter_map(|one| one.result.as_ref()).filter(|text| Arc::strong_count(text) == 1);
-    let mut texts = LargeStringBuilder::with_capacity(count, unshared.map(|text| text.len()).sum());
-    let (mut keys, mut times) = (UInt32Builder::with_capacity(count), Int64Builder::with_capacity(count));
-    // Many subscriptions may share a result.
-    let mut places: HashMap<*const u8, u32> = HashMap::new();
-    for (number, notification) in &outcome.notifications {
-        documents.append_value(*number);
-        subscriptions.append_value(&notification.subscription_id);
-        names.append_value(hexadecimal(&notification.notification_id));
-        notification.documents.iter().for_each(|id| ids.values().append_value(id));
+    for (_, Notification { subscription_id, notification_id, content, .. }) in &outcome.notifications {
+        subscriptions.append_value(subscription_id);
+        names.append_value(hexadecimal(notification_id));
+        content.documents.iter().for_each(|id| ids.values().append_value(id));
         ids.append(true);
-        nodes.values().append_slice(&notification.nodes);
+        nodes.values().append_slice(&content.nodes);
         nodes.append(true);
-        keys.append_option(notification.result.as_ref().map(|text| {
-            let mut add = || {
-                texts.append_value(text);
-                texts.len() as u32 - 1
-            };
-            if Arc::strong_count(text) == 1 { add() } else { *places.entry(text.as_ptr()).or_insert_with(add) }
-        }));
-        times.append_value(notification.time);
     }
-    let results = DictionaryArray::<UInt32Type>::try_new(keys.finish(), Arc::new(texts.finish()))?;
-    let kinds = StringArray::from_iter_values(all().map(|one| one.kind.name()));
-    let due: Int64Array = all().map(|one| (one.kind != NotificationKind::Match).then_some(one.time)).collect();
-    let mut values = ListBuilder::with_capacity(StringBuilder::with_capacity(0, 0), count);
-    all().for_each(|one| {
-        values.append_option(
-            (one.kind != NotificationKind::Match || !one.key.is_empty())
-                .then_some(one.key.iter().map(Option::as_deref)),
-        )
-    });
-    let uncertainties: StringArray = all().map(|one| one.uncertainty.map(Uncertainty::name)).collect();
+    let documents = UInt32Array::from_iter_values(outcome.notifications.iter().map(|(number, _)| *number));
+    let times = Int64Array::from_iter_values(contents().map(|content| content.time));
+    let kinds = StringArray::from_iter_values(contents().map(|content| content.kind.name()));
+    let due: Int64Array =
+        contents().map(|content| (content.kind != NotificationKind::Match).then_some(content.time)).collect();
+    let mut keys = ListBuilder::with_capacity(StringBuilder::with_capacity(0, 0), count);
+    for NotificationContent { kind, key, .. } in contents() {
+        let has_key = *kind != NotificationKind::Match || !key.is_empty();
+        keys.append_option(has_key.then_some(key.iter().map(Option::as_deref)));
+    }
+    let uncertainties: StringArray =
+        outcome.notifications.iter().map(|(_, notification)| notification.uncertainty.map(Uncertainty::name)).collect();
     let columns: Vec<(&str, ArrayRef, bool)> = vec![
-        ("document", Arc::new(documents.finish()), false),
+        ("document", Arc::new(documents), false),
         ("subscription_id", Arc::new(subscriptions.finish()), false),
         ("notification_id", Arc::new(names.finish()), false),
         ("document_ids", Arc::new(ids.finish()), false),
         ("nodes", Arc::new(nodes.finish()), false),
-        ("timestamp_us", Arc::new(times.finish()), false),
-        ("result", Arc::new(results), true),
+        ("timestamp_us", Arc::new(times), false),
+        ("result", Arc::new(result_column(outcome)?), true),
         ("kind", Arc::new(kinds), false),
         ("time_us", Arc::new(due), true),
-        ("key", Arc::new(values.finish()), true),
+        ("key", Arc::new(keys.finish()), true),
         ("uncertainty", Arc::new(uncertainties), true),
     ];
     RecordBatch::try_from_iter_with_nullable(columns)
+}
+
+/// The XML of the notifications. A text that several of them share is in the dictionary once.
+fn result_column(outcome: &Outcome) -> Result<DictionaryArray<UInt32Type>, ArrowError> {
+    let mut texts: Vec<&str> = Vec::new();
+    let mut places: HashMap<*const u8, u32, FixedState> = HashMap::default();
+    let mut indices = UInt32Builder::with_capacity(outcome.notifications.len());
+    for (_, Notification { content, .. }) in &outcome.notifications {
+        indices.append_option(content.result.as_ref().map(|text| {
+            let mut add = || {
+                texts.push(text);
+                texts.len() as u32 - 1
+            };
+            let is_shared = Arc::strong_count(content) > 1 || Arc::strong_count(text) > 1;
+            if is_shared { *places.entry(text.as_ptr()).or_insert_with(add) } else { add() }
+        }));
+    }
+    let mut values = LargeStringBuilder::with_capacity(texts.len(), texts.iter().map(|text| text.len()).sum());
+    texts.into_iter().for_each(|text| values.append_value(text));
+    DictionaryArray::try_new(indices.finish(), Arc::new(values.finish()))
 }
 
 fn derived_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {

@@ -4,7 +4,7 @@
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
-use crate::state::results::notification::{Notification, NotificationKind};
+use crate::state::results::notification::{Notification, NotificationContent, NotificationKind};
 use crate::state::results::query_result::Uncertainty;
 use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
@@ -87,8 +87,8 @@ impl Burst {
             owner: QuietSubscription::of(population, subscription),
             key: quiet_key(subscription, values),
             digests: key_digests(values),
-            start: notification.time,
-            end: notification.time,
+            start: notification.content.time,
+            end: notification.content.time,
             id: notification.notification_id,
             held: Some(Box::new(notification)),
         }
@@ -137,15 +137,17 @@ fn text(reader: &mut Reader<'_>) -> Read<Arc<str>> {
 }
 
 pub(super) fn notification_bytes(held: &Notification) -> usize {
-    let texts = held.documents.iter().chain(held.key.iter().flatten()).chain(&held.result);
-    size_of::<Notification>() + texts.map(|text| text.len() + 32).sum::<usize>()
+    let NotificationContent { documents, key, result, .. } = &*held.content;
+    let texts = documents.iter().chain(key.iter().flatten()).chain(result);
+    size_of::<(Notification, NotificationContent)>() + texts.map(|text| text.len() + 32).sum::<usize>()
 }
 
 /// Encodes a notification without its ids and its time.
-pub(super) fn write_notification(writer: &mut Writer, held: &Notification) {
+pub(super) fn write_notification(writer: &mut Writer, notification: &Notification) {
+    let held = &notification.content;
     let text = |writer: &mut Writer, text: &Arc<str>| writer.block(text.as_bytes());
     let kind = KINDS.iter().position(|kind| *kind == held.kind);
-    let uncertainty = UNCERTAINTIES.iter().position(|uncertainty| *uncertainty == held.uncertainty);
+    let uncertainty = UNCERTAINTIES.iter().position(|uncertainty| *uncertainty == notification.uncertainty);
     writer.bytes.extend([kind, uncertainty].map(|tag| tag.unwrap_or_default() as u8));
     writer.length(held.documents.len());
     held.documents.iter().for_each(|id| text(writer, id));
@@ -163,17 +165,16 @@ pub(super) fn read_notification(
     time: i64,
 ) -> Read<Notification> {
     let tags = reader.take(2)?;
-    Ok(Notification {
-        subscription_id,
-        notification_id,
+    let uncertainty = *UNCERTAINTIES.get(usize::from(tags[1])).ok_or(DAMAGED)?;
+    let content = NotificationContent {
         time,
         kind: *KINDS.get(usize::from(tags[0])).ok_or(DAMAGED)?,
-        uncertainty: *UNCERTAINTIES.get(usize::from(tags[1])).ok_or(DAMAGED)?,
         documents: reader.list(text)?.into(),
         nodes: reader.list(Reader::read_u32)?.into(),
         key: reader.list(|reader| reader.option(text))?.into(),
         result: reader.option(text)?,
-    })
+    };
+    Ok(Notification { subscription_id, notification_id, uncertainty, content: Arc::new(content) })
 }
 
 /// A new result as a burst of its own, with the ids of its documents.

@@ -273,9 +273,9 @@ impl QuietPeriods {
         let bursts =
             self.waiting().filter(|burst| burst.owner.id == subscription.id && !self.log.suppresses(population, burst));
         let mut logged = self.log.pending(population, subscription);
-        logged.retain(|(held, values)| !self.is_in_burst(subscription, values, held.time));
+        logged.retain(|(held, values)| !self.is_in_burst(subscription, values, held.content.time));
         let held = bursts.filter_map(|burst| burst.held.as_deref()).chain(logged.into_iter().map(|(held, _)| held));
-        held.map(|held| PendingResult { due: held.time, documents: held.documents.to_vec() }).collect()
+        held.map(|held| PendingResult { due: held.content.time, documents: held.content.documents.to_vec() }).collect()
     }
 
     /// The bursts of a population's subscriptions, as a section of a saved state.

@@ -105,7 +105,7 @@ impl CompiledPath {
     /// Returns the context of the test whose measure has this reading. Tests are numbered after the thresholds.
     pub(crate) fn context_of(&self, reading: Reading) -> Option<TestContext> {
         let Reading::Members(number) = reading else { return None };
-        self.tests.get(number as usize - self.thresholds.len()).copied()
+        self.tests.get((number as usize).checked_sub(self.thresholds.len())?).copied()
     }
 
     pub(crate) fn builder(&self) -> QueryBuilder {

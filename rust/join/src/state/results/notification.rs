@@ -42,12 +42,19 @@ impl NotificationKind {
 #[derive(Clone, Debug)]
 pub struct Notification {
     pub subscription_id: Arc<str>,
+    pub notification_id: [u8; 16],
+    pub uncertainty: Option<Uncertainty>,
+    pub content: Arc<NotificationContent>,
+}
+
+/// What a notification says. The recipients of a result share one content if their queries ask for the same.
+#[derive(Clone, Debug)]
+pub struct NotificationContent {
     /// The ids of the documents: one for each matched block or, for a total, those that caused the crossing.
     pub documents: SmallVec<[Arc<str>; 2]>,
-    pub notification_id: [u8; 16],
     /// The output nodes, by their numbers in their documents.
     pub nodes: OutputNodes,
-    /// The XML, if results are enabled. Subscriptions with the same query share it.
+    /// The XML, if results are enabled.
     pub result: Option<Arc<str>>,
     /// The latest timestamp of the documents, or the due time of an absence or a total.
     pub time: i64,
@@ -55,32 +62,27 @@ pub struct Notification {
     /// For an absence the values of its equalities, for a total those of its keys, and for a match those of the keys of
     /// its quiet period, in the order of the query.
     pub key: Box<[Option<Arc<str>>]>,
-    pub uncertainty: Option<Uncertainty>,
 }
 
-impl Notification {
+impl NotificationContent {
     pub(crate) fn of(
         population: &Population,
         subscription: &Subscription,
         found: &QueryResult,
-        notification_id: [u8; 16],
         result: Option<Arc<str>>,
-    ) -> Notification {
-        Notification {
-            subscription_id: subscription.id.clone(),
+    ) -> NotificationContent {
+        NotificationContent {
             documents: found.named_documents().iter().map(|document| document.id.clone()).collect(),
-            notification_id,
             nodes: found.nodes.clone(),
             result,
             time: found.time(),
             kind: NotificationKind::of(found),
             key: notification_key(subscription, &population.queries()[found.query].key, found),
-            uncertainty: found.uncertainty,
         }
     }
 }
 
-/// Computes [`Notification::key`]. The order is that of the subscription's text, which may differ from that of the
+/// Computes [`NotificationContent::key`]. The order is that of the subscription's text, which may differ from that of the
 /// shared query.
 fn notification_key(subscription: &Subscription, query: &QueryKey, result: &QueryResult) -> Box<[Option<Arc<str>>]> {
     match (result.crossing.as_ref().zip(subscription.total.as_ref()), &query.quiet) {
