@@ -52,6 +52,8 @@ EXPECTED = {
     "format-time(xs:time('12:00:00Z'), '[H01]:[m01]', (), (), 'Africa/Maputo')": "14:00",
     "format-number($x, '#.##0,00', 'german')": "2,00",
     "declare variable $limit external; $limit": "5",
+    "copy $c := $x modify delete nodes ($c//*:name, $c//@*:id) return $c": "<price>2</price>",
+    "sx:without(<r>{$x}</r>, $x//*:name | $x//comment())": "<r><price>2</price></r>",
 }
 
 # What following the advice gives, where it is in words.

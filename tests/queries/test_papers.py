@@ -188,6 +188,20 @@ def test_onyx_transcoding():
     assert "<ul>" in step
     assert cargo.size_bytes < len(table) / 2 and cargo.size_bytes < len(payload) / 4
 
+    # The article as it is, but without its images and comments at any depth. The first site removes them.
+    content = f"{image}<block><p>Tides <em>to{image}day</em>.<!-- checked --></p><block>{image}</block></block>"
+    illustrated = Document("2", article("SF").replace(">C<", f">{content}<").encode())
+    text_only = article("SF").replace(">C<", "><block><p>Tides <em>today</em>.</p><block/></block><")
+    query = """for $n in $msg/nitf where $n/head/pubdata/@edition.area = "SF"
+        return sx:without($n, $n//media | $n//comment())"""
+    network = Network([("a", "b"), ("b", "phone")], aggregate=True)
+    network.register("phone", Subscription("text", query, "xquery"))
+    (notification,) = network.publish("a", illustrated).notifications["phone"]
+    assert notification.result == text_only
+    (cargo,) = network.routers["a"].explain(illustrated)
+    assert cargo.form == "restructured"
+    assert cargo.size_bytes < len(image)
+
 
 def test_joins():
     printed = {

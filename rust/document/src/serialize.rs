@@ -207,11 +207,17 @@ impl<'a> Serializer<'a> {
     /// The outermost element declares what is in scope in the source and not where it is written; elements inside
     /// declare what they declared in the source. An attribute outside a start tag gives `name="value"`.
     pub fn copy(&mut self, document: &'a Document, node: NodeId) {
-        let last = document.node(node).last;
+        self.copy_nodes(document, node..=document.node(node).last);
+    }
+
+    /// Like [`Self::copy`], for some of the nodes of a subtree.
+    ///
+    /// `nodes` must be in document order, and must include the parent of each node except the first.
+    pub fn copy_nodes(&mut self, document: &'a Document, nodes: impl Iterator<Item = NodeId>) {
         let base = self.open.len();
         // Last node inside each element opened here.
         let mut ends: SmallVec<[NodeId; 16]> = SmallVec::new();
-        for id in node..=last {
+        for id in nodes {
             if self.most.is_some_and(|most| self.out.len() > most) {
                 break;
             }

@@ -297,6 +297,7 @@ impl<'d> Evaluation<'_, 'd> {
             Function::Position => return integer(context.position),
             Function::Last => return integer(context.size),
             Function::Count => return integer(self.count(self.argument(arguments, 0), context)?),
+            Function::Without => return self.without(arguments, context).map(Items::Own),
             Function::True | Function::False | Function::Not | Function::Boolean | Function::Search => {
                 return Ok(Items::Own(single(Atomic::Boolean(self.boolean_call(function, arguments, context)?))));
             }
@@ -314,6 +315,30 @@ impl<'d> Evaluation<'_, 'd> {
             values.push(self.sequence(argument, context)?);
         }
         self.call(function, &mut values, context).map(Items::Own)
+    }
+
+    /// Calls `sx:without`. If there is nothing to copy, the second argument is not evaluated and so cannot fail. The
+    /// derived filters of transformations rely on that.
+    #[inline(never)]
+    fn without(&mut self, arguments: ListId, context: Context) -> Outcome<Sequence<'d>> {
+        let originals = self.sequence(self.argument(arguments, 0), context)?;
+        if originals.is_empty() {
+            return Ok(originals);
+        }
+        let removed_expr = self.argument(arguments, 1);
+        let removed = match originals[..] {
+            // Pass only the nodes inside the original, so that `for $p in //p return sx:without($p, //img)` takes
+            // linear time.
+            [Item::Node(original)] if self.type_of(removed_expr) == Type::NodeSet => {
+                let nodes = self.nodes(removed_expr, context)?;
+                let last = self.document.node(original).last;
+                let start = nodes.partition_point(|node| node.id() < original);
+                let end = nodes.partition_point(|node| node.id() <= last);
+                of_nodes(&nodes[start..end])
+            }
+            _ => self.sequence(removed_expr, context)?,
+        };
+        self.call(Function::Without, &mut [originals, removed], context)
     }
 
     fn count(&mut self, expr: ExprId, context: Context) -> Outcome<usize> {

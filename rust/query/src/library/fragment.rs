@@ -3,7 +3,7 @@
 use super::name::ExactName;
 use super::value::Text;
 use sardonyx_document::{Document, NodeId, NodeKind};
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::rc::Rc;
 
 /// One piece of constructed content.
@@ -19,10 +19,59 @@ pub enum Event<'a> {
     Text(Text<'a>),
     /// A copy of a node of the document: an element, a text, a comment or a processing instruction.
     Copy(NodeId),
+    /// A copy of an element or of the document node, without some of the nodes inside it.
+    PartialCopy(PartialCopy),
     /// A comment.
     Comment(&'a str),
     /// A processing instruction: target and data.
     ProcessingInstruction(&'a str, &'a str),
+}
+
+/// The nodes of a subtree that remain after some smaller subtrees have been removed.
+#[derive(Clone, Debug)]
+pub struct PartialCopy {
+    /// The ids of the remaining nodes, in document order. No range is empty, and there is at least one.
+    ranges: Rc<[Range<NodeId>]>,
+}
+
+impl PartialCopy {
+    /// `removed` lists descendants and attributes below `root`, in document order. It may have duplicates.
+    pub(super) fn new(document: &Document, root: NodeId, removed: &[NodeId]) -> PartialCopy {
+        let mut ranges = Vec::new();
+        let mut next_kept = root;
+        for &node in removed {
+            if node > next_kept {
+                ranges.push(next_kept..node);
+            }
+            next_kept = next_kept.max(document.node(node).last + 1);
+        }
+        let end = document.node(root).last + 1;
+        if next_kept < end {
+            ranges.push(next_kept..end);
+        }
+        PartialCopy { ranges: ranges.into() }
+    }
+
+    /// The element or document node that is copied.
+    pub fn root(&self) -> NodeId {
+        self.ranges[0].start
+    }
+
+    /// The remaining nodes in document order, starting with the root.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.ranges.iter().flat_map(Range::clone)
+    }
+
+    /// The number of remaining nodes.
+    pub(super) fn node_count(&self) -> u64 {
+        self.ranges.iter().map(|range| u64::from(range.end - range.start)).sum()
+    }
+
+    /// The values of the remaining text nodes.
+    pub(super) fn texts<'d>(&self, document: &'d Document) -> impl Iterator<Item = &'d str> {
+        let text_nodes = self.nodes().filter(move |node| document.node(*node).kind == NodeKind::Text);
+        text_nodes.map(move |node| document.string_value(node))
+    }
 }
 
 /// Where the name of an element comes from.
@@ -99,6 +148,7 @@ impl<'a> Fragment<'a> {
             Some(Event::Comment(_)) => NodeKind::Comment,
             Some(Event::ProcessingInstruction(..)) => NodeKind::ProcessingInstruction,
             Some(Event::Copy(node)) => document.node(*node).kind,
+            Some(Event::PartialCopy(copy)) => document.node(copy.root()).kind,
             Some(Event::Text(_)) | None => NodeKind::Text,
         }
     }
@@ -116,12 +166,19 @@ impl<'a> Fragment<'a> {
                         Event::Copy(node) if is_text_holder(document, *node) => {
                             text.push_str(document.string_value(*node));
                         }
+                        Event::PartialCopy(copy) => text.extend(copy.texts(document)),
                         _ => {}
                     }
                 }
             }
         }
         text
+    }
+
+    /// The number of nodes in its partial copies, all of which [`Self::text`] visits.
+    pub(super) fn partially_copied_nodes(&self) -> u64 {
+        let count = |event: &Event<'_>| if let Event::PartialCopy(copy) = event { copy.node_count() } else { 0 };
+        self.events.iter().map(count).sum()
     }
 
     /// Whether its typed value is a string rather than untyped.

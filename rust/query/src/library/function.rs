@@ -34,6 +34,8 @@ const INTERNAL: u8 = 4;
 const NOW: u8 = 8;
 /// It is known to read only the atomised values of its arguments.
 const ATOMISING: u8 = 16;
+/// It returns constructed nodes, so only XQuery has it.
+const CONSTRUCTING: u8 = 32;
 
 struct Row {
     name: &'static str,
@@ -173,6 +175,7 @@ functions! {
     Fails = "sx:fails", 1..=1, Boolean, INTERNAL;
     GroupLeaders = "sx:group-leaders", 1..=MANY, Any, INTERNAL;
     SortedPositions = "sx:sorted-positions", 2..=MANY, Any, INTERNAL;
+    Without = "sx:without", 2..=2, Any, CONSTRUCTING;
 }
 
 impl Function {
@@ -236,6 +239,11 @@ impl Function {
     /// Whether it reads the current time.
     pub fn uses_now(self) -> bool {
         self.row().flags & NOW != 0
+    }
+
+    /// Whether it returns constructed nodes. Filters cannot call such a function.
+    pub fn constructs(self) -> bool {
+        self.row().flags & CONSTRUCTING != 0
     }
 
     /// Whether queries may call it.

@@ -36,7 +36,7 @@ pub use cast::{cast, parse_boolean};
 pub use compare::CompareOp;
 pub use duration::Duration;
 pub use failure::{DynamicError, Failure, KEEPING, Meter, Outcome, Overflow};
-pub use fragment::{AttributeName, ElementName, Event, Fragment};
+pub use fragment::{AttributeName, ElementName, Event, Fragment, PartialCopy};
 pub use function::{CODEPOINT_COLLATION, Function, Returns};
 pub use functions::call;
 pub(crate) use functions::subsequence;

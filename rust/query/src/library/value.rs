@@ -314,6 +314,7 @@ pub fn atomize<'a>(item: &Item<'a>, environment: &mut Environment<'a, '_>) -> Ou
             }
         }
         Item::Constructed(fragment) => {
+            environment.meter.charge(fragment.partially_copied_nodes())?;
             let text = fragment.text(document);
             environment.meter.charge_text(text.len() + fragment.events().len())?;
             if fragment.is_string_valued() { Atomic::String(text.into()) } else { Atomic::Untyped(text.into()) }

@@ -44,9 +44,11 @@ pub(crate) fn reads_variable(expr: &Expr, slot: Slot) -> bool {
     contains(expr, &|inner| matches!(inner, Expr::Variable(read) if *read == slot))
 }
 
+/// Whether an expression is a constructor, or calls a function that constructs nodes.
 pub(crate) fn is_constructor(expr: &Expr) -> bool {
     use Expr::{Comment, ComputedAttribute, ComputedText, Element, ProcessingInstruction};
     matches!(expr, Element(_) | ComputedAttribute(..) | ComputedText(_) | Comment(_) | ProcessingInstruction(..))
+        || matches!(expr, Expr::Call(function, _) if function.constructs())
 }
 
 pub(crate) fn has_constructor(expr: &Expr) -> bool {

@@ -221,6 +221,8 @@ impl<'a> ContentBuilder<'a> {
                 self.item_count += 1;
                 match fragment.events() {
                     [Event::Attribute(name, value)] => self.attribute(name.clone(), value.clone())?,
+                    // A document without children adds no content, so attributes may still follow.
+                    [Event::PartialCopy(copy)] if copy.nodes().eq([0]) => {}
                     events => {
                         if let Some(element) = self.open_elements.last_mut() {
                             element.has_content |= !events.is_empty();
@@ -281,6 +283,7 @@ pub fn write<'a>(
             }
             Event::Text(text) => serializer.text(text.as_str()),
             Event::Copy(node) => serializer.copy(document, *node),
+            Event::PartialCopy(copy) => serializer.copy_nodes(document, copy.nodes()),
             Event::Comment(text) => serializer.comment(text),
             Event::ProcessingInstruction(target, data) => serializer.processing_instruction(target, data),
         }

@@ -57,7 +57,8 @@ pub(crate) fn record<'a>(document: &'a Document, events: &'a [Event<'a>], max_by
                 recorder.write_strings("", &[value.as_str()]);
             }
             Event::Text(text) => recorder.write_strings("", &[text.as_str()]),
-            Event::Copy(node) => recorder.copy(document, *node, max_bytes)?,
+            Event::Copy(node) => recorder.copy(document, *node..=document.node(*node).last, max_bytes)?,
+            Event::PartialCopy(copy) => recorder.copy(document, copy.nodes(), max_bytes)?,
             Event::Comment(text) => recorder.write_strings("!", &[text]),
             Event::ProcessingInstruction(target, data) => recorder.write_strings("?", &[target, data]),
         }
@@ -104,18 +105,22 @@ impl<'a> Recorder<'a> {
         self.token(number, marker);
     }
 
-    /// Records the calls that [`Serializer::copy`] would make for a subtree.
-    fn copy(&mut self, document: &'a Document, node: NodeId, max_bytes: usize) -> Option<()> {
+    /// Records the calls that [`Serializer::copy_nodes`] would make.
+    fn copy(&mut self, document: &'a Document, nodes: impl Iterator<Item = NodeId>, max_bytes: usize) -> Option<()> {
         let name = |id| {
             let name = document.name(id);
             [&*name.prefix, &*name.local, &*name.uri]
         };
-        let mut open_element_ends = Vec::new();
-        for id in node..=document.node(node).last {
+        let mut open_element_ends: Vec<NodeId> = Vec::new();
+        for id in nodes {
+            while open_element_ends.pop_if(|end| *end < id).is_some() {
+                self.text.push(')');
+            }
             match document.node(id).kind {
                 NodeKind::Root => {}
                 NodeKind::Element => {
-                    let declared = if id == node { document.namespaces(id) } else { own_declarations(document, id) };
+                    let is_outermost = open_element_ends.is_empty();
+                    let declared = if is_outermost { document.namespaces(id) } else { own_declarations(document, id) };
                     self.write_tag('(', name(id), declared);
                     open_element_ends.push(document.node(id).last);
                 }
@@ -129,13 +134,11 @@ impl<'a> Recorder<'a> {
                     self.write_strings("?", &[&document.name(id).local, document.string_value(id)]);
                 }
             }
-            while open_element_ends.pop_if(|end| *end == id).is_some() {
-                self.text.push(')');
-            }
             if self.text.len() > max_bytes {
                 return None;
             }
         }
+        self.text.extend(open_element_ends.iter().map(|_| ')'));
         Some(())
     }
 }

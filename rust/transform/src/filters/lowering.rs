@@ -98,6 +98,7 @@ impl<'e> Translator<'e, '_> {
         let mut is_xpath = true;
         expr.visit(&mut |expr| {
             is_xpath &= !matches!(expr, Expr::Path(path) if is_long(&path.steps));
+            is_xpath &= !matches!(expr, Expr::Call(function, _) if function.constructs());
             let Expr::Flwor(flwor) = expr else { return };
             if let Some(Clause::Where(condition)) = flwor.clauses.pop_if(|clause| matches!(clause, Clause::Where(_))) {
                 let result = std::mem::replace(&mut flwor.result, Expr::Root);

@@ -12,7 +12,9 @@ use sardonyx_query::ir::cells::Axis;
 use sardonyx_query::ir::display::texts;
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Module, NodeTest, Path, Slot, Step, TypeOp};
+use sardonyx_query::syntax::xquery::ast::{
+    Clause, Expr, Flwor, Function, Module, NodeTest, Path, SetOp, Slot, Step, TypeOp,
+};
 use sardonyx_query::syntax::xquery::calls::{passes_on, reads_focus};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -204,6 +206,16 @@ impl PathCollector {
                 }
                 return Ok(PathSet::from([ProjectionPath::default()]));
             }
+            Function::Without => {
+                let originals = self.analyze(&arguments[0], focus)?;
+                if originals.contains(&ProjectionPath::default()) {
+                    return Err(NeedsWholeDocument);
+                }
+                // Even the root element gets a line, since only a query with lines can have steps, and a step that runs
+                // this call removes nodes that no projection can.
+                self.require(&originals, true)?;
+                self.analyze_removed(&arguments[1], focus)?;
+            }
             _ if reads_focus(function, arguments.len()) => self.require_subtrees(focus)?,
             // Other functions read the text of every argument that they do not pass through.
             _ => {
@@ -221,8 +233,22 @@ impl PathCollector {
         Ok(PathSet::new())
     }
 
+    /// Analyses the second argument of `sx:without`. Its nodes matter only inside the copied subtrees, which are kept
+    /// anyway, so a path needs only what its predicates and its steps to other places read.
+    fn analyze_removed(&mut self, removed: &Expr, focus: &PathSet) -> Analysis<()> {
+        match removed {
+            Expr::Path(path) => self.analyze_path(path, 0, focus).map(drop),
+            Expr::Combine(SetOp::Union, a, b) => {
+                self.analyze_removed(a, focus)?;
+                self.analyze_removed(b, focus)
+            }
+            Expr::Sequence(members) => members.iter().try_for_each(|member| self.analyze_removed(member, focus)),
+            _ => self.analyze(removed, focus).map(drop),
+        }
+    }
+
     /// Analyses a path without the last `omitted_predicates` predicates of its last step. The caller must require the
-    /// returned paths.
+    /// returned paths if it needs their nodes.
     fn analyze_path(&mut self, path: &Path, omitted_predicates: usize, focus: &PathSet) -> Analysis<PathSet> {
         let mut nodes = self.analyze(&path.start, focus)?;
         let mut steps = path.steps.iter().peekable();

@@ -12,6 +12,7 @@ use sardonyx_query::syntax::xquery::ast::{Expr, Function, Step};
 pub(super) fn contains_constructor(expr: &Expr) -> bool {
     matches!(expr, Expr::Element(_) | Expr::ComputedAttribute(..) | Expr::ComputedText(_))
         || matches!(expr, Expr::Comment(_) | Expr::ProcessingInstruction(..))
+        || matches!(expr, Expr::Call(function, _) if function.constructs())
         || expr.operands_ref().into_iter().any(|(operand, _)| contains_constructor(operand))
 }
 
@@ -21,6 +22,7 @@ pub(super) fn contains_constructor(expr: &Expr) -> bool {
 /// queries that could otherwise share a step.
 pub(super) fn reshapes(expr: &Expr) -> bool {
     match expr {
+        Expr::Call(Function::Without, _) => true,
         Expr::Flwor(_) | Expr::Map(..) | Expr::Path(_) => contains_constructor(expr),
         Expr::Element(_) => {
             expr.operands_ref().into_iter().any(|(operand, _)| !contains_constructor(operand) && condenses(operand))

@@ -229,7 +229,9 @@ impl StepExtractor {
                     }
                 }
             }
-            Expr::Flwor(flwor) if is_never_empty(&flwor.result, &self.lets) => self.extract_from_flwor(flwor, level),
+            Expr::Flwor(flwor) if is_never_empty(&flwor.result, &self.lets) || copies_each_binding(flwor) => {
+                self.extract_from_flwor(flwor, level);
+            }
             Expr::Flwor(flwor) => {
                 self.record_element_paths(flwor);
                 self.search_selecting_parts(&mut flwor.result, level);
@@ -378,6 +380,36 @@ pub(super) fn is_never_empty(expr: &Expr, lets: &BTreeMap<Slot, Expr>) -> bool {
         Expr::Switch(switch) => {
             switch.cases.iter().all(|(_, result)| never_empty(result)) && never_empty(&switch.default)
         }
+        _ => false,
+    }
+}
+
+/// Whether a FLWOR expression returns `sx:without` of one of its `for` variables, and removes only
+/// nodes below that variable. Such a call returns an item for each tuple, or fails.
+fn copies_each_binding(flwor: &Flwor) -> bool {
+    let Expr::Call(Function::Without, arguments) = &flwor.result else { return false };
+    let [Expr::Variable(original), removed] = &arguments[..] else { return false };
+    flwor.clauses.iter().any(|clause| matches!(clause, Clause::For { slot, .. } if slot == original))
+        && is_below(removed, &arguments[0])
+}
+
+/// Whether an expression selects only descendants and attributes below `origin`, a variable or the context item.
+fn is_below(expr: &Expr, origin: &Expr) -> bool {
+    let stays_inside = |step: &ast::Step| match step {
+        ast::Step::Axis { axis, .. } => {
+            matches!(axis, Axis::Attribute | Axis::Child | Axis::Descendant | Axis::DescendantOrSelf | Axis::SelfAxis)
+        }
+        ast::Step::Expr(inner) => is_below(inner, &Expr::Context),
+    };
+    let may_stay_in_place =
+        |step: &ast::Step| matches!(step, ast::Step::Axis { axis: Axis::DescendantOrSelf | Axis::SelfAxis, .. });
+    match expr {
+        Expr::Path(path) => {
+            path.start == *origin && path.steps.iter().all(stays_inside) && !path.steps.iter().all(may_stay_in_place)
+        }
+        Expr::Combine(_, a, b) => is_below(a, origin) && is_below(b, origin),
+        Expr::Sequence(members) => members.iter().all(|member| is_below(member, origin)),
+        Expr::Filter(primary, _) => is_below(primary, origin),
         _ => false,
     }
 }

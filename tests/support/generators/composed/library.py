@@ -121,14 +121,14 @@ class Production(NamedTuple):
 
 @cache
 def functions() -> dict[str, range]:
-    """The public functions of the core, each with its numbers of arguments."""
+    """The public functions of the core that conditions may call, each with its numbers of arguments."""
     table = TABLE.read_text(encoding="utf-8").partition("\nfunctions! {\n")[2].partition("\n}")[0]
     rows = re.findall(r'= "(.+?)", (\d+)\.\.=(\w+)(.*);', table)
     assert len(rows) == table.count(' = "') > 0, f"the layout of {TABLE} has changed"
     return {
         name: range(int(least), 1 + int(most if most.isdigit() else least))
         for name, least, most, flags in rows
-        if "INTERNAL" not in flags
+        if "INTERNAL" not in flags and "CONSTRUCTING" not in flags
     }
 
 

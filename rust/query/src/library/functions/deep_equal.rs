@@ -44,10 +44,18 @@ impl<'t> Tokens<'t, '_> {
     }
 
     fn node(&mut self, top: NodeId) -> Outcome<()> {
+        self.nodes(top..=self.document.node(top).last)
+    }
+
+    /// Adds the nodes of a subtree or of a partial copy, which are in document order.
+    fn nodes(&mut self, nodes: impl Iterator<Item = NodeId>) -> Outcome<()> {
         let document = self.document;
         // The last nodes of the elements that are open.
-        let mut open = Vec::new();
-        for id in top..=document.node(top).last {
+        let mut open: Vec<NodeId> = Vec::new();
+        for id in nodes {
+            while open.pop_if(|last| *last < id).is_some() {
+                self.push(Token::End)?;
+            }
             let (node, name, value) = (document.node(id), document.name(id), document.string_value(id));
             self.push(match node.kind {
                 NodeKind::Root | NodeKind::Element => {
@@ -58,17 +66,15 @@ impl<'t> Tokens<'t, '_> {
                 NodeKind::Text => Token::Text(value.into()),
                 NodeKind::Comment | NodeKind::ProcessingInstruction => Token::Aside(&name.local, value),
             })?;
-            while open.pop_if(|last| *last == id).is_some() {
-                self.push(Token::End)?;
-            }
         }
-        Ok(())
+        open.iter().try_for_each(|_| self.push(Token::End))
     }
 
     fn event(&mut self, event: &'t Event<'_>) -> Outcome<()> {
         let document = self.document;
         self.push(match event {
             Event::Copy(node) => return self.node(*node),
+            Event::PartialCopy(copy) => return self.nodes(copy.nodes()),
             Event::Start(name, _) => Token::Start(&name.0.uri, &name.0.local),
             Event::Attribute(name, value) => {
                 let (_, local, uri) = name.parts(document);

@@ -132,6 +132,7 @@ pub fn call<'a>(
         F::Root => call.root(),
         F::HasChildren => call.has_children().map(boolean),
         F::Innermost | F::Outermost => call.unnested(),
+        F::Without => call.partial_copies(),
 
         F::CurrentDateTime | F::CurrentDate | F::CurrentTime | F::ImplicitTimezone => Ok(single(call.current())),
         F::FormatDate | F::FormatTime | F::FormatDateTime => call.format_moment().map(optional),

@@ -1,8 +1,9 @@
 //! Functions on nodes of the document (§13).
 
 use super::arguments::{Call, type_error};
-use crate::library::{Function, Item, KEEPING, Outcome, Sequence, Text};
-use sardonyx_document::{NodeId, NodeKind};
+use crate::library::{AttributeName, Event, Fragment, Function, Item, KEEPING, Outcome, PartialCopy, Sequence, Text};
+use sardonyx_document::{Document, NodeId, NodeKind};
+use std::rc::Rc;
 
 impl<'a> Call<'a, '_, '_> {
     fn node_of(&self, item: &Item<'a>) -> Outcome<NodeId> {
@@ -65,5 +66,39 @@ impl<'a> Call<'a, '_, '_> {
             is_inside
         });
         Ok(nodes.into_iter().map(Item::Node).collect())
+    }
+
+    /// `sx:without`: a copy of each node of the first argument, without the nodes of the second.
+    pub(super) fn partial_copies(&mut self) -> Outcome<Sequence<'a>> {
+        let document = self.environment.document;
+        let removed_count = self.items(1).len() as u64;
+        self.meter().charge(KEEPING * removed_count)?;
+        let mut removed = self.items(1).iter().map(|item| self.node_of(item)).collect::<Outcome<Vec<_>>>()?;
+        removed.sort_unstable();
+        let mut copies = Sequence::new();
+        for item in self.take(0) {
+            let original = self.node_of(&item)?;
+            let start = removed.partition_point(|node| *node < original);
+            let end = removed.partition_point(|node| *node <= document.node(original).last);
+            let removed_inside = &removed[start..end];
+            self.meter().charge(2 * KEEPING + removed_inside.len() as u64)?;
+            if removed_inside.first() != Some(&original) {
+                let event = copy_event(document, original, removed_inside);
+                copies.push(Item::Constructed(Rc::new(Fragment::new(vec![event]))));
+            }
+        }
+        Ok(copies)
+    }
+}
+
+/// The event for a copy of `node` without the nodes `removed`, which are below it and in document order.
+fn copy_event<'a>(document: &'a Document, node: NodeId, removed: &[NodeId]) -> Event<'a> {
+    let value = document.string_value(node);
+    match document.node(node).kind {
+        NodeKind::Root | NodeKind::Element => Event::PartialCopy(PartialCopy::new(document, node, removed)),
+        NodeKind::Attribute => Event::Attribute(AttributeName::Source(node), Text::Borrowed(value)),
+        NodeKind::Text => Event::Text(Text::Borrowed(value)),
+        NodeKind::Comment => Event::Comment(value),
+        NodeKind::ProcessingInstruction => Event::ProcessingInstruction(&document.name(node).local, value),
     }
 }

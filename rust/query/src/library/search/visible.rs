@@ -188,8 +188,17 @@ impl<'t> Content<'t> {
 
     /// Adds a node of a document with all that is in it.
     fn copy(&mut self, document: &'t Document, id: NodeId) {
+        self.copy_nodes(document, id..=document.node(id).last);
+    }
+
+    /// Adds the nodes of a subtree or of a partial copy, which are in document order.
+    fn copy_nodes(&mut self, document: &'t Document, nodes: impl Iterator<Item = NodeId>) {
         let mut lasts = SmallVec::<[NodeId; 8]>::new();
-        for at in id..=document.node(id).last {
+        for at in nodes {
+            while lasts.last().is_some_and(|last| *last < at) {
+                lasts.pop();
+                self.end();
+            }
             let node = document.node(at);
             match node.kind {
                 NodeKind::Text => self.text(document.string_value(at)),
@@ -200,10 +209,9 @@ impl<'t> Content<'t> {
                 }
                 _ => {}
             }
-            while lasts.last() == Some(&at) {
-                lasts.pop();
-                self.end();
-            }
+        }
+        for _ in lasts {
+            self.end();
         }
     }
 
@@ -252,6 +260,10 @@ pub(super) fn push_fragment<'d>(
                 environment.meter.charge(u64::from(document.node(*id).last - id))?;
                 environment.meter.charge_made(document.string_value(*id).len())?;
             }
+            Event::PartialCopy(copy) => {
+                environment.meter.charge(copy.node_count())?;
+                environment.meter.charge_made(copy.texts(document).map(str::len).sum())?;
+            }
             Event::Text(text) => environment.meter.charge_made(text.len())?,
             Event::Start(..) | Event::End => {}
             // An attribute or a comment counts only on its own.
@@ -292,6 +304,14 @@ fn push_by_names(document: &Document, events: &[Event<'_>], seen: &mut String) {
                 push_node(document, *id, seen);
                 seen.push_str(edge);
             }
+            Event::PartialCopy(copy) => {
+                let edge = around(&document.name(copy.root()).local);
+                let mut content = Content::default();
+                content.copy_nodes(document, copy.nodes());
+                seen.push_str(edge);
+                content.push(is_in_markup(document, copy.root()), seen);
+                seen.push_str(edge);
+            }
             Event::Text(text) => push_text(text, seen),
             _ => {}
         }
@@ -306,6 +326,7 @@ fn push_as_document(document: &Document, events: &[Event<'_>], seen: &mut String
             Event::Start(name, _) => content.start(Element::new(&name.0.local, &name.0.uri, false)),
             Event::End => content.end(),
             Event::Copy(id) if has_visible_text(document, *id) => content.copy(document, *id),
+            Event::PartialCopy(copy) => content.copy_nodes(document, copy.nodes()),
             Event::Text(text) => content.text(text),
             _ => {}
         }

@@ -7,7 +7,7 @@ use super::parser::Dialect;
 /// Features as refusals name them, separated by commas, and what to write instead in both languages.
 const IN_BOTH: &[(&str, &str)] = &[
     (
-        "user-defined functions,inline functions",
+        "inline functions",
         "write the body in the place of each call, with a let for each parameter: `let $p := $x return $p * 2`",
     ),
     ("try", "test the value first: `if ($x castable as xs:integer) then xs:integer($x) else 0`"),
@@ -47,6 +47,17 @@ const IN_BOTH: &[(&str, &str)] = &[
 
 /// The same for what only XQuery can write.
 const IN_XQUERY: &[(&str, &str)] = &[
+    (
+        "user-defined functions",
+        "write the body in the place of each call, with a let for each parameter: `let $p := $x return $p * 2`; \
+         instead of a recursion that copies a node and leaves out some of its parts, call sx:without(node, parts)",
+    ),
+    ("copy … modify", "to copy a node without some of its parts, write `sx:without($x, $x//*:name | $x//@*:id)`"),
+    (
+        "constructed nodes as arguments of sx:without()",
+        "remove all parts in one call, and construct elements around it: \
+         `<r>{sx:without($x, $x//*:name | $x//comment())}</r>`",
+    ),
     ("the function sort()", "write `for $i in $items order by $i return $i`"),
     (
         "the function serialize(),the function xml-to-json()",

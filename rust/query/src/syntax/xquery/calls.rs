@@ -183,6 +183,9 @@ impl<'t> Parser<'t> {
 
     fn function_call(&mut self, function: Function, mut arguments: Vec<Argument>, start: usize) -> Parsed<Expr> {
         let name = function.name();
+        if function.constructs() {
+            self.only_in_xquery(&format!("{name}()"), start)?;
+        }
         if function.takes_collation()
             && arguments.len() == function.arity().1 + 1
             && let Some((collation, offset)) = arguments.pop()
@@ -219,6 +222,12 @@ impl<'t> Parser<'t> {
                 Some((nodes, _)) if !reads_focus => self.refuse_constructed(nodes, start)?,
                 _ => self.refuse_constructed(&Expr::Context, start)?,
             },
+            // A constructor copies its content, so the nodes to remove would not be found in it, and would stay.
+            Function::Without => {
+                if let Some((_, offset)) = arguments.iter().find(|(argument, _)| self.may_construct(argument)) {
+                    return Err(self.unsupported("constructed nodes as arguments of sx:without()", *offset));
+                }
+            }
             _ => {}
         }
         Ok(Expr::Call(function, arguments.into_iter().map(|(argument, _)| argument).collect()))

@@ -44,6 +44,7 @@ impl Parser<'_> {
                     self.only_in_xquery(word, start)?;
                     return self.nested(Self::switch);
                 }
+                ("copy", b'$') => return Err(self.unsupported("copy … modify", start)),
                 ("try", b'{') => return Err(self.unsupported("try", start)),
                 ("for", _) if matches!(self.peek_name(), "tumbling" | "sliding") => {
                     return Err(self.unsupported("windows", start));

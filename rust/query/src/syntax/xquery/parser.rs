@@ -503,6 +503,7 @@ impl<'t> Parser<'t> {
             Expr::Filter(primary, _) | Expr::Typed(TypeOp::Treat, primary, _) => may(primary),
             Expr::Map(items, each) => self.constructs(each, may(items)),
             Expr::Path(path) => matches!(path.steps.last(), Some(Step::Expr(expr)) if may(expr)),
+            Expr::Call(function, _) if function.constructs() => true,
             Expr::Call(function, arguments) => {
                 arguments.iter().enumerate().any(|(at, argument)| passes_on(*function, at) && may(argument))
             }

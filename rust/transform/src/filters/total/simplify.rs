@@ -25,6 +25,7 @@ pub(in crate::filters) fn may_be_empty(expr: &Expr, is_optional: &dyn Fn(Slot) -
         | Expr::Call(Function::Count | Function::Sum | Function::Error, _) => false,
         Expr::Variable(slot) => is_optional(*slot),
         Expr::Sequence(members) => members.iter().all(recurse),
+        Expr::Call(Function::Without, arguments) => recurse(&arguments[0]),
         Expr::Call(function, arguments) => match (function.returns(), &arguments[..]) {
             (Returns::Boolean | Returns::String | Returns::Double, _) => false,
             (Returns::Numeric, [argument, ..]) => recurse(argument),
@@ -54,11 +55,12 @@ pub(in crate::filters) fn may_be_empty(expr: &Expr, is_optional: &dyn Fn(Slot) -
     }
 }
 
-/// For an operation that cannot fail, and normally returns an item if and only if its operand does, returns the operand.
+/// For an operation that normally returns an item if and only if its operand does, returns the operand. If the operand
+/// is empty, the operation is empty too, and does not fail.
 pub(in crate::filters) fn same_emptiness(expr: &Expr) -> Option<&Expr> {
-    use Function::{Data, DistinctValues, Head, Reverse, Subsequence, Unordered};
+    use Function::{Data, DistinctValues, Head, Reverse, Subsequence, Unordered, Without};
     match expr {
-        Expr::Call(Data | DistinctValues | Head | Reverse | Unordered, arguments) => arguments.first(),
+        Expr::Call(Data | DistinctValues | Head | Reverse | Unordered | Without, arguments) => arguments.first(),
         Expr::Call(Subsequence, arguments) => match &arguments[..] {
             [items, Expr::Literal(Literal::Integer(1)), Expr::Literal(Literal::Integer(_))] => Some(items),
             _ => None,

@@ -133,6 +133,9 @@ impl Parsing<'_> {
         let nearest =
             semantics::function_names().find(|name| name.trim_start_matches("sx:").eq_ignore_ascii_case(local));
         let advice = match nearest {
+            _ if Function::named(&shown).is_some_and(Function::constructs) => {
+                "; it builds a result, so it needs a transformation in the language xquery".to_owned()
+            }
             Some(name) => format!("; did you mean {name}()?"),
             None => {
                 format!("; the functions of xpath are {}", semantics::function_names().collect::<Vec<_>>().join(", "))
