@@ -1,5 +1,6 @@
 //! The lints of transformations and joins: those of their cells, and the few that concern a transformation as a whole.
 
+use super::except;
 use super::join_conditions::{contradicted_key, misplaced_window};
 use super::misleading::{Subject, Usage, pitfalls};
 use super::never::Judge;
@@ -118,11 +119,13 @@ impl Linter {
                 open.extend(operands.map(|(operand, has_focus)| (operand, is_at_node || has_focus)));
             }
         }
+        let except_operands = except::find_ineffective(&module.body)
+            .map(|operands| operands.map(|operand| lowering.focused(true, operand)));
         // The root, which comes last, only says in which language the cells are printed.
         let root = self.builder.expr(cells::Expr::Sequence(NONE));
         let parsed = ParsedQuery { root: self.builder.mark_xpath3(root), builder: &self.builder };
-        first_warning(parsed, &self.roots, &self.symbols, Usage::Result, written, prefixes).or_else(|| {
-            let switches = switches?;
+        let cell_warning = || first_warning(parsed, &self.roots, &self.symbols, Usage::Result, written, prefixes);
+        let tree_warning = |describe: &dyn Fn(Printer<'_>) -> Option<String>| {
             let constants: Vec<ConstantRef<'_>> = parsed.constants().iter().map(Constant::as_ref).collect();
             let printer = Printer {
                 query: parsed.query(),
@@ -130,10 +133,12 @@ impl Linter {
                 symbols: &self.symbols,
                 prefixes: Some(prefixes),
             };
-            switches
-                .warning(printer, written)
-                .map(|warning| Subject { printer, usage: Usage::Result, written }.named(warning))
-        })
+            describe(printer).map(|warning| Subject { printer, usage: Usage::Result, written }.named(warning))
+        };
+        except_operands
+            .and_then(|operands| tree_warning(&|printer| Some(except::warning(printer, operands))))
+            .or_else(cell_warning)
+            .or_else(|| switches.and_then(|switches| tree_warning(&|printer| switches.warning(printer, written))))
     }
 }
 

@@ -7,6 +7,7 @@
 
 pub mod conversions;
 pub mod converter;
+mod except;
 pub mod join_conditions;
 mod linter;
 pub mod misleading;
