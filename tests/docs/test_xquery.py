@@ -12,7 +12,7 @@ from tests.releases.pages import frozen, versions
 from tests.support import manual
 
 DOCS = Path(__file__).parents[2] / "docs" / "reference"
-RECENT = "Groups, variables and names"  # the pages of the releases lack this section
+RECENT = ("Groups, variables and names", "Copies without some parts")  # the pages of the releases lack these sections
 
 
 def section(heading: str, page: Path = DOCS / "xquery.md") -> str:
@@ -39,9 +39,9 @@ def examples() -> Iterator[tuple[str, str, str]]:
     assert ordinary in section("Values of nodes")
     prefixed = '<q:a xmlns:q="urn:q"><b/></q:a>'
     assert prefixed in section("Namespaces")
-    for heading in ("Values of nodes", "Numbers", "Constructed content", "Namespaces", RECENT):
+    for heading in ("Values of nodes", "Numbers", "Constructed content", "Namespaces", *RECENT):
         document = prefixed if heading == "Namespaces" else ordinary
-        pages = [DOCS / "xquery.md"] if heading == RECENT else versions("xquery.md")
+        pages = [DOCS / "xquery.md"] if heading in RECENT else versions("xquery.md")
         tables = "\n\n".join(section(heading, page) for page in pages)
         for example, gives in dict.fromkeys(map(tuple, rows(tables, "example", "gives"))):
             queries = example.strip("`").split("`, `")
