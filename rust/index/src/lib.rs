@@ -14,6 +14,7 @@
 pub mod budget;
 pub mod build;
 pub mod bytes;
+pub mod cache_lines;
 pub mod matcher;
 pub mod parallel;
 pub mod paths;

@@ -6,12 +6,13 @@ use crate::settings::{AllLimits, Payload, cost_limit_or_default};
 use arrow_array::builder::{LargeStringBuilder, StringBuilder};
 use arrow_array::cast::AsArray;
 use arrow_array::types::UInt32Type;
-use arrow_array::{Array, ArrayRef, DictionaryArray, RecordBatch, StringArray, UInt32Array};
+use arrow_array::{Array, ArrayRef, DictionaryArray, RecordBatch, UInt32Array};
 use arrow_schema::ArrowError;
 use hashbrown::HashMap;
 use pyo3::prelude::*;
 use pyo3::types::PyMapping;
 use sardonyx_document::{Document, NodeKind, Serializer};
+use sardonyx_index::cache_lines::prefetch;
 use sardonyx_query::eval::{Evaluator, Focus, Program};
 use sardonyx_query::ir::cells::QueryBuilder;
 use sardonyx_query::ir::symbols::{DocumentSymbols, Symbols};
@@ -24,69 +25,89 @@ use sardonyx_transform::evaluate::text_of;
 use sardonyx_transform::transformer::Transformed;
 use std::sync::Arc;
 
-/// Collects results for Arrow: each different text and id once.
+/// The ids are scattered in memory, so each is loaded this many ids ahead.
+const PREFETCH_DISTANCE: usize = 16;
+
+/// Collects the results of transformations for Arrow.
+///
+/// Each distinct id and text gets a number, and is copied only once, when the sizes of the columns are known.
 #[derive(Default)]
-pub(crate) struct ResultTable {
-    documents: Vec<u32>,
-    subscribers: Vec<u32>,
-    ids: StringBuilder,
-    /// By segment and number.
-    known: HashMap<(usize, u32), u32>,
-    /// The results of a batch may be more than 2 GiB.
-    texts: LargeStringBuilder,
-    text_count: u32,
-    keys: Vec<u32>,
+pub(crate) struct ResultTable<'s> {
+    rows: Vec<ResultRow>,
+    ids: Vec<&'s Arc<str>>,
+    /// The positions in `ids`, by segment and subscription number.
+    id_numbers: HashMap<(u32, u32), u32>,
+    texts: Vec<String>,
 }
 
-impl ResultTable {
-    /// Adds the results of one document: what each segment made of it.
-    pub(crate) fn add(&mut self, number: u32, snapshot: &Snapshot, stream: Option<&str>, transformed: &[Transformed]) {
-        for (segment, (part, transformed)) in snapshot.segments.iter().zip(transformed).enumerate() {
-            let mut written: Vec<Option<u32>> = vec![None; transformed.results.len()];
-            for (subscriber, at) in transformed.recipients(part, stream) {
-                let key = *written[at].get_or_insert_with(|| {
-                    self.texts.append_value(&transformed.results[at].text);
-                    self.text_count += 1;
-                    self.text_count - 1
-                });
-                let next = self.known.len() as u32;
-                let id = *self.known.entry((segment, subscriber)).or_insert_with(|| {
-                    self.ids.append_value(&part.segment.subscription(subscriber).id);
-                    next
-                });
-                self.documents.push(number);
-                self.subscribers.push(id);
-                self.keys.push(key);
+#[derive(Clone, Copy)]
+struct ResultRow {
+    document: u32,
+    id: u32,
+    /// `None` for the match of a filter.
+    text: Option<u32>,
+}
+
+impl<'s> ResultTable<'s> {
+    /// Adds the results of one document, which has an entry in `by_segment` for each segment.
+    pub(crate) fn add(
+        &mut self,
+        document: u32,
+        snapshot: &'s Snapshot,
+        stream: Option<&str>,
+        by_segment: Vec<Transformed>,
+    ) {
+        for ((segment, part), mut transformed) in (0..).zip(&snapshot.segments).zip(by_segment) {
+            let recipients = Vec::from_iter(transformed.recipients(part, stream));
+            self.rows.reserve(recipients.len());
+            self.id_numbers.reserve(recipients.len());
+            for of_one_result in recipients.chunk_by(|a, b| a.1 == b.1) {
+                let text = Some(self.texts.len() as u32);
+                self.texts.push(std::mem::take(&mut transformed.results[of_one_result[0].1].text));
+                for (subscriber, _) in of_one_result {
+                    let id = *self.id_numbers.entry((segment, *subscriber)).or_insert_with(|| {
+                        self.ids.push(&part.segment.subscription(*subscriber).id);
+                        self.ids.len() as u32 - 1
+                    });
+                    self.rows.push(ResultRow { document, id, text });
+                }
             }
         }
     }
 
     /// Matches of filters and the results, ordered by document: `document`, `subscription_id` and `result`, which is
     /// null for filters.
-    pub(crate) fn join(mut self, matches: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    pub(crate) fn join(self, matches: &RecordBatch) -> Result<RecordBatch, ArrowError> {
         let documents = matches.column(0).as_primitive::<UInt32Type>();
-        let ids = matches.column(1).as_dictionary::<UInt32Type>();
-        let (names, own_names) = (ids.values().as_string::<i32>(), self.ids.finish());
-        let shift = names.len() as u32;
-        let bytes = names.value_data().len() + own_names.value_data().len();
+        let filter_ids = matches.column(1).as_dictionary::<UInt32Type>();
+        let filter_names = filter_ids.values().as_string::<i32>();
+        let bytes = filter_names.value_data().len() + self.ids.iter().map(|id| id.len()).sum::<usize>();
         if i32::try_from(bytes).is_err() {
             return Err(ArrowError::OffsetOverflowError(bytes));
         }
-        let names: StringArray = names.iter().chain(own_names.iter()).collect();
-        let filters = documents.values().iter().zip(ids.keys().values()).map(|(document, id)| (*document, *id, None));
-        let transformations = self.documents.iter().zip(&self.subscribers).zip(&self.keys);
-        let transformations = transformations.map(|((document, id), key)| (*document, id + shift, Some(*key)));
-        let mut rows: Vec<(u32, u32, Option<u32>)> = filters.chain(transformations).collect();
+        let mut names = StringBuilder::with_capacity(filter_names.len() + self.ids.len(), bytes);
+        names.append_array(filter_names)?;
+        for (position, id) in self.ids.iter().enumerate() {
+            self.ids.get(position + PREFETCH_DISTANCE).inspect(|later| prefetch(later.as_bytes()));
+            names.append_value(id);
+        }
+        // The results of a batch may be more than 2 GiB.
+        let mut texts = LargeStringBuilder::with_capacity(self.texts.len(), self.texts.iter().map(String::len).sum());
+        self.texts.into_iter().for_each(|text| texts.append_value(text));
+
+        let filters = documents.values().iter().zip(filter_ids.keys().values());
+        let filters = filters.map(|(document, id)| ResultRow { document: *document, id: *id, text: None });
+        let results = self.rows.into_iter().map(|row| ResultRow { id: row.id + filter_names.len() as u32, ..row });
+        let mut rows = Vec::from_iter(filters.chain(results));
         // A stable sort: filters first, each in its own order.
-        rows.sort_by_key(|(document, ..)| *document);
-        let column = |value: fn(&(u32, u32, Option<u32>)) -> u32| UInt32Array::from_iter_values(rows.iter().map(value));
-        let ids = DictionaryArray::<UInt32Type>::try_new(column(|row| row.1), Arc::new(names))?;
-        let results: UInt32Array = rows.iter().map(|row| row.2).collect();
-        let results = DictionaryArray::<UInt32Type>::try_new(results, Arc::new(self.texts.finish()))?;
+        rows.sort_by_key(|row| row.document);
+        let documents = UInt32Array::from_iter_values(rows.iter().map(|row| row.document));
+        let ids = UInt32Array::from_iter_values(rows.iter().map(|row| row.id));
+        let results = UInt32Array::from_iter(rows.iter().map(|row| row.text));
         RecordBatch::try_from_iter_with_nullable([
-            ("document", Arc::new(column(|row| row.0)) as ArrayRef, false),
-            ("subscription_id", Arc::new(ids), false),
-            ("result", Arc::new(results), true),
+            ("document", Arc::new(documents) as ArrayRef, false),
+            ("subscription_id", Arc::new(DictionaryArray::try_new(ids, Arc::new(names.finish()))?), false),
+            ("result", Arc::new(DictionaryArray::try_new(results, Arc::new(texts.finish()))?), true),
         ])
     }
 }

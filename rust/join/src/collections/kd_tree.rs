@@ -4,8 +4,8 @@
 //! The plan stores queries as points, so that registration can change an index that other threads are searching. This
 //! file only maintains the tree. Callers implement their searches on `KdNode`.
 
-use super::cache_lines::prefetch;
 use super::number_sets::WILDCARD;
+use sardonyx_index::cache_lines::prefetch;
 use std::ops::Range;
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
 //! General data structures that know nothing about joins.
 
-pub(crate) mod cache_lines;
 pub(crate) mod kd_subsets;
 pub(crate) mod kd_tree;
 pub(crate) mod min_queue;

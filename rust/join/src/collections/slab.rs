@@ -1,6 +1,6 @@
 //! A vector with reusable ids, which stores the tuples, values, watches and series of the join state.
 
-use super::cache_lines::prefetch;
+use sardonyx_index::cache_lines::prefetch;
 
 /// Items with small integer ids. The id of a removed item goes to the next new item, so a stale id may name another
 /// item. Indexing panics for a vacant id.

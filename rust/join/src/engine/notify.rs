@@ -7,7 +7,6 @@ use super::attempts::Attempt;
 use super::deliveries::{Deliveries, Delivery, Recipient};
 use super::outcome::{DerivedDocument, Warning};
 use super::render::PARSED_BYTES_PER_UNIT;
-use crate::collections::cache_lines::{prefetch, prefetch_text};
 use crate::operators::quiet::burst::Burst;
 use crate::plan::budget::Payer;
 use crate::plan::parts::QueryId;
@@ -18,6 +17,7 @@ use crate::state::results::query_result::{QueryResult, Uncertainty, notification
 use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use sardonyx_index::cache_lines::{prefetch, prefetch_text};
 use sardonyx_transform::error::TransformError;
 use std::ops::Range;
 use std::sync::Arc;

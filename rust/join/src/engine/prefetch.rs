@@ -9,12 +9,12 @@
 
 use super::Engine;
 use super::publish::ExtractedDocument;
-use crate::collections::cache_lines::{prefetch, prefetch_text};
 use crate::extract::witnesses::Witness;
 use crate::ids::TupleId;
 use crate::plan::conditions::Form;
 use crate::plan::parts::{EdgeId, Source, SourceId};
 use crate::plan::population::Population;
+use sardonyx_index::cache_lines::{prefetch, prefetch_text};
 use std::hint::black_box;
 
 /// The data for this many documents fits into the cache.

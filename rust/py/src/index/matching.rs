@@ -364,12 +364,12 @@ impl Index {
                     if let Some((table, wanted)) = wanted_by.as_mut().zip(wanted) {
                         table.add(number, wanted.with_failures());
                     }
-                    results.add(number, transformations, stream, &transformed);
                     for (part, transformed) in transformations.segments.iter().zip(&transformed) {
                         for (subscriber, error) in transformed.failed(part, stream) {
                             errors.add(number, Some(&subscriber.id), &error.clone().into());
                         }
                     }
+                    results.add(number, transformations, stream, transformed);
                     add_failures(number, &matches, snapshot, &mut errors);
                     table.add(number, matches);
                 }

@@ -18,7 +18,7 @@ impl<'a> Execution<'a> {
     /// Returns the error of the first binding in `survivors.failing`.
     pub(super) fn find_loop_error(&mut self, for_loop: &'a Loop, survivors: &Survivors) -> TransformError {
         let first = survivors.failing.iter().next().unwrap_or_default();
-        for condition in &for_loop.conditions {
+        for condition in self.conditions_of(for_loop) {
             let mut single_binding = Survivors::new(survivors.remaining.empty_like());
             single_binding.remaining.insert(first);
             match self.apply_condition(*condition, &mut single_binding) {

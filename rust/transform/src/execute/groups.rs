@@ -29,8 +29,8 @@ impl<'a> Execution<'a> {
         if !self.is_walked {
             return Err(TransformError::CostLimit { limit: self.cost_limit });
         }
-        self.begin_plan();
         let plan = self.segment.plan(id);
+        self.begin_plan(plan);
         if plan.is_selecting {
             self.select_groups(&plan.template, plan, bindings)
         } else {
@@ -129,8 +129,8 @@ impl<'a> Execution<'a> {
         if !self.group_in_place(id, &mut bindings)? {
             return Ok(None);
         }
-        self.begin_plan();
         let plan = self.segment.plan(id);
+        self.begin_plan(plan);
         let mut groups = GroupResult::new();
         let mut bytes_left = self.evaluator.output_limit();
         for template in outermost_parts(&plan.template) {

@@ -22,6 +22,7 @@ use crate::evaluate::{Evaluator, Outcome, StandaloneProgram};
 use crate::plan::Operators;
 use crate::plan::conditions::ConditionId;
 use crate::plan::streams::StreamId;
+use crate::plan::template::Loop;
 use crate::segment::{Plan, Segment, Strategy, SubscriptionNumber};
 use crate::worker::{ExecutionCache, StreamNodes, Verdict, Worker};
 use foldhash::fast::FixedState;
@@ -54,6 +55,8 @@ pub(crate) struct Execution<'a> {
     /// Whether computing a stream failed during the current plan. Streams are computed for all bindings, including
     /// those that the query never visits, so only the evaluator can tell whether the query really fails.
     has_imprecise_error: bool,
+    /// The plan whose template is being filled in.
+    plan: Option<&'a Plan>,
     /// The streams of the enclosing loops, outermost first. `current_bindings` has the current binding of each.
     loop_streams: Vec<StreamId>,
     current_bindings: Vec<u32>,
@@ -100,6 +103,7 @@ impl<'a> Execution<'a> {
             is_walked,
             settled_cost: 0,
             has_imprecise_error: false,
+            plan: None,
             loop_streams: Vec::new(),
             current_bindings: Vec::new(),
             lower_cases: HashMap::default(),
@@ -132,7 +136,7 @@ impl<'a> Execution<'a> {
             }
             None if !self.is_walked => {
                 let Some(subscription) = plan.subscriptions.first() else { return Ok(None) };
-                self.begin_plan();
+                self.begin_plan(plan);
                 self.evaluate_unshared(*subscription)
             }
             None => match self.run_template(plan, notify_empty) {
@@ -147,7 +151,7 @@ impl<'a> Execution<'a> {
 
     /// The usual case of [`Self::text`], which fills in the template from shared operators.
     fn run_template(&mut self, plan: &'a Plan, notify_empty: bool) -> Outcome<Option<(String, bool)>> {
-        self.begin_plan();
+        self.begin_plan(plan);
         if plan.is_directly_writable {
             // Reusing a buffer and copying the result once is cheaper than growing a new string.
             let mut serializer = Serializer::reusing(std::mem::take(&mut self.cache.output_buffer));
@@ -185,7 +189,8 @@ impl<'a> Execution<'a> {
     }
 
     /// Resets the meter and the loops, so that the following work has a full allowance.
-    fn begin_plan(&mut self) {
+    fn begin_plan(&mut self, plan: &'a Plan) {
+        self.plan = Some(plan);
         self.settled_cost += self.evaluator.take_cost();
         self.has_imprecise_error = false;
         self.loop_streams.clear();
@@ -193,6 +198,12 @@ impl<'a> Execution<'a> {
         if self.strategy != Strategy::Shared {
             self.cache.epoch += 1;
         }
+    }
+
+    /// The conditions that the current plan has for a loop of its template.
+    #[inline]
+    fn conditions_of(&self, for_loop: &Loop) -> &'a [ConditionId] {
+        self.plan.expect("a plan has begun").conditions.of(for_loop)
     }
 
     /// Computes a stream, and returns the arena range of all its nodes.

@@ -140,13 +140,14 @@ impl<'a> Execution<'a> {
     /// error.
     pub(super) fn select_bindings(&mut self, for_loop: &'a Loop, selected: &mut Vec<u32>) -> Outcome<()> {
         let (from, to) = self.bindings_in_scope(for_loop.stream)?;
-        if for_loop.conditions.is_empty() {
+        let conditions = self.conditions_of(for_loop);
+        if conditions.is_empty() {
             selected.extend(from..to);
             return self.sort_bindings(for_loop, selected, to - from);
         }
         let count = self.binding_count(for_loop.stream);
         let mut survivors = Survivors::new(BindingSet::range(count, from as usize, to as usize));
-        for condition in &for_loop.conditions {
+        for condition in conditions {
             self.apply_condition(*condition, &mut survivors)?;
         }
         if !survivors.failing.is_empty() {

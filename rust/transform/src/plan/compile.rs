@@ -6,8 +6,9 @@
 
 use super::Operators;
 use super::conditions::{Condition, ConditionId, ConditionKind, Constant};
+use super::interned::Interned;
 use super::streams::StreamId;
-use super::template::{AttributePart, ContentPart, ElementTemplate, Loop, StartTag, Template};
+use super::template::{AttributePart, ContentPart, ElementTemplate, Loop, LoopConditions, StartTag, Template};
 use crate::analysis::canonical::{Canonicalizer, Substitutions, estimated_size};
 use crate::analysis::fallibility::fallible_skeleton;
 use crate::analysis::selecting::{binding_predicates, is_non_positional, is_selecting};
@@ -27,7 +28,8 @@ const MAX_SIMPLE_STEPS: usize = 100;
 /// The template of a query, with the facts that decide when the query must run.
 #[derive(Clone, Debug)]
 pub(crate) struct CompiledQuery {
-    pub(crate) template: Template,
+    pub(crate) template: Interned<Template>,
+    pub(crate) conditions: LoopConditions,
     /// See [`is_selecting`].
     pub(crate) is_selecting: bool,
     pub(crate) skeleton_errors: SkeletonErrors,
@@ -45,16 +47,24 @@ pub(crate) enum SkeletonErrors {
 
 /// Compiles a query, adding its streams and conditions to `operators`.
 pub(crate) fn compile(module: &Module, operators: &mut Operators) -> CompiledQuery {
-    let mut compiler = PlanCompiler { operators, substitutions: Substitutions::default(), loop_streams: Vec::new() };
-    let template = compiler
-        .compile_template(&module.body)
-        .unwrap_or_else(|| Template::Residual(compiler.compile_program(&module.body, module.slots)));
+    let mut compiler = PlanCompiler {
+        operators,
+        substitutions: Substitutions::default(),
+        loop_streams: Vec::new(),
+        loop_conditions: Vec::new(),
+    };
+    let template = compiler.compile_template(&module.body).unwrap_or_else(|| {
+        compiler.loop_conditions.clear();
+        Template::Residual(compiler.compile_program(&module.body, module.slots))
+    });
+    let template = compiler.operators.intern_template(template);
+    let conditions = LoopConditions::new(&compiler.loop_conditions);
     let is_selecting = is_selecting(&module.body);
     let skeleton_errors = match fallible_skeleton(&module.body).filter(|_| is_selecting) {
         Some(skeleton) => compiler.compile_skeleton(&skeleton),
         None => SkeletonErrors::Impossible,
     };
-    CompiledQuery { template, is_selecting, skeleton_errors }
+    CompiledQuery { template, conditions, is_selecting, skeleton_errors }
 }
 
 /// The state of compiling one query. Methods that return `None` leave the expression to a residual.
@@ -63,6 +73,8 @@ pub(super) struct PlanCompiler<'o> {
     substitutions: Substitutions,
     /// The streams of the `for` variables in scope, outermost first. A variable's level is its index here.
     loop_streams: Vec<StreamId>,
+    /// The conditions of the loops that have been compiled, by their numbers.
+    loop_conditions: Vec<Vec<ConditionId>>,
 }
 
 impl PlanCompiler<'_> {
@@ -132,11 +144,15 @@ impl PlanCompiler<'_> {
                 .map(Template::Sequence),
             Expr::Flwor(flwor) => {
                 let depth = self.loop_streams.len();
+                let loop_count = self.loop_conditions.len();
                 let for_loop = self.try_loop(flwor);
                 self.loop_streams.truncate(depth);
                 match for_loop {
-                    Some(for_loop) => Some(Template::Loop(Box::new(for_loop))),
-                    None => self.compile_residual(expr).map(Template::Residual),
+                    Some(for_loop) => Some(Template::Loop(for_loop)),
+                    None => {
+                        self.loop_conditions.truncate(loop_count);
+                        self.compile_residual(expr).map(Template::Residual)
+                    }
                 }
             }
             Expr::Path(_) | Expr::Variable(_) => {
@@ -181,7 +197,7 @@ impl PlanCompiler<'_> {
         }
         let tag = StartTag { name: name.clone(), namespaces: element.namespaces.clone(), attributes };
         let tag = self.operators.intern_tag(tag);
-        Some(Template::Element(Box::new(ElementTemplate { tag, content: content.into() })))
+        Some(Template::Element(ElementTemplate { tag, content: content.into() }))
     }
 
     /// Interns a canonical expression as a stream, if it is a path of axis steps whose predicates use no variables.
@@ -260,8 +276,10 @@ impl PlanCompiler<'_> {
             lifted.extend_from_slice(self.operators.conjuncts(&condition));
         }
         let body = self.compile_template(&flwor.result)?;
-        let body = self.operators.intern_body(body);
-        Some(Loop { stream, conditions: lifted.into(), order: order.unwrap_or_default().into(), body })
+        let body = self.operators.intern_template(body);
+        let number = self.loop_conditions.len() as u32;
+        self.loop_conditions.push(lifted);
+        Some(Loop { stream, number, order: order.unwrap_or_default().into(), body })
     }
 
     /// Compiles a `for` clause over a canonical path. The predicates of the last step become conditions, so that

@@ -1,4 +1,4 @@
-//! Interning of template nodes. Many queries have the same start tags and loop bodies, which are stored only once.
+//! Interning of template nodes. Many queries have the same templates, start tags and loop bodies, which are stored only once.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;

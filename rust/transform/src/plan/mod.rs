@@ -6,7 +6,7 @@
 
 pub(crate) mod compile;
 pub(crate) mod conditions;
-mod interned;
+pub(crate) mod interned;
 mod schema_rewrite;
 pub(crate) mod streams;
 pub(crate) mod template;
@@ -39,7 +39,8 @@ pub struct Operators {
     conditions: Vec<Condition>,
     condition_ids: HashTable<ConditionId>,
     hasher: FixedState,
-    bodies: HashTable<Interned<Template>>,
+    /// The templates of plans, and the bodies of loops.
+    templates: HashTable<Interned<Template>>,
     tags: HashTable<Interned<StartTag>>,
     schema: Option<Arc<Schema>>,
     /// Caches, for `a//b`, the chain of elements from `a` to `b` if the DTD allows exactly one.
@@ -65,8 +66,8 @@ impl Operators {
         &self.streams[id as usize]
     }
 
-    fn intern_body(&mut self, body: Template) -> Interned<Template> {
-        intern(&mut self.bodies, &self.hasher, body)
+    fn intern_template(&mut self, template: Template) -> Interned<Template> {
+        intern(&mut self.templates, &self.hasher, template)
     }
 
     fn intern_tag(&mut self, tag: StartTag) -> Interned<StartTag> {

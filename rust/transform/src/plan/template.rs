@@ -9,20 +9,21 @@ use super::interned::Interned;
 use super::streams::StreamId;
 use crate::evaluate::Program;
 use sardonyx_query::syntax::xquery::ast::{Axis, ExactName, Expr, NodeTest, OrderKey, Step};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The output of a query, as a tree whose leaves are filled in from a document.
 ///
-/// A template contains no variable names, and refers to operators by id. Queries with equal templates therefore have
-/// equal results, and share one plan.
+/// A template contains no variable names and no conditions, and refers to streams by id. Queries that differ only in
+/// their [`LoopConditions`] share one template, which therefore stays in the processor's cache.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Template {
     /// An element constructor with a constant name.
-    Element(Box<ElementTemplate>),
+    Element(ElementTemplate),
     Sequence(Vec<Template>),
     /// Copies of the stream's nodes that belong to the current binding.
     Nodes(StreamId),
-    Loop(Box<Loop>),
+    Loop(Loop),
     /// An expression that is left to the evaluator. The slot of each enclosing loop's variable is the loop's level,
     /// starting at 0 for the outermost loop.
     Residual(Arc<Program>),
@@ -60,7 +61,7 @@ pub(crate) enum ContentPart {
     Template(Template),
 }
 
-/// A FLWOR expression that fills in `body` once for each binding that satisfies all `conditions`.
+/// A FLWOR expression that fills in `body` once for each binding that satisfies the loop's conditions.
 ///
 /// Several `for` clauses form one loop if each starts at the variable of the previous clause: a binding of the
 /// innermost variable then determines the outer bindings.
@@ -68,11 +69,37 @@ pub(crate) enum ContentPart {
 pub(crate) struct Loop {
     /// The stream of the innermost variable.
     pub(crate) stream: StreamId,
-    /// Conditions on `stream`, which are applied from left to right.
-    pub(crate) conditions: Box<[ConditionId]>,
+    /// The position of its conditions in the plan's [`LoopConditions`].
+    pub(crate) number: u32,
     pub(crate) order: Box<[OrderKey<Program>]>,
-    /// Interned, because queries often differ only in their conditions.
     pub(crate) body: Interned<Template>,
+}
+
+/// For each loop of a template, the conditions on its stream, which are applied from left to right.
+///
+/// One array holds the start of each list and the end of the last, and then the lists. So the conditions of most plans
+/// need no allocation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct LoopConditions(SmallVec<[u32; 8]>);
+
+impl LoopConditions {
+    pub(crate) fn new(lists: &[Vec<ConditionId>]) -> LoopConditions {
+        let mut words = SmallVec::new();
+        let mut offset = lists.len() as u32 + 1;
+        words.push(offset);
+        for list in lists {
+            offset += list.len() as u32;
+            words.push(offset);
+        }
+        lists.iter().for_each(|list| words.extend_from_slice(list));
+        LoopConditions(words)
+    }
+
+    #[inline]
+    pub(crate) fn of(&self, for_loop: &Loop) -> &[ConditionId] {
+        let number = for_loop.number as usize;
+        &self.0[self.0[number] as usize..self.0[number + 1] as usize]
+    }
 }
 
 /// Whether a template can be serialised without collecting its content first.

@@ -1,7 +1,7 @@
 //! Segments: immutable sets of transformations that were compiled together.
 //!
-//! Building a segment compiles each query against the same operators, and merges queries with equal templates into one
-//! plan. When all plans are known, three indexes are built: the derived filters, the path automaton and the shared
+//! Building a segment compiles each query against the same operators, and merges queries with equal templates and
+//! conditions into one plan. When all plans are known, three indexes are built: the derived filters, the path automaton and the shared
 //! selections. Adding subscriptions creates a new segment, and the crate `index` decides when segments are merged.
 //!
 //! An *unselective group* is a set of plans or filters that the index cannot tell apart. Each distinct member, or
@@ -21,8 +21,9 @@ use crate::evaluate::Program;
 use crate::plan::Operators;
 use crate::plan::compile::{CompiledQuery, compile};
 use crate::plan::conditions::{ConditionId, ConditionKind, Constant};
+use crate::plan::interned::Interned;
 use crate::plan::streams::StreamId;
-use crate::plan::template::{Template, is_directly_writable, return_streams};
+use crate::plan::template::{LoopConditions, Template, is_directly_writable, return_streams};
 use crate::worker::path_matcher::PathAutomaton;
 use crate::worker::pool::WorkerPool;
 use candidates::{PendingForms, ScreenedForms};
@@ -45,10 +46,11 @@ use unselective::Fingerprint;
 
 /// The position of a plan in its segment.
 pub type PlanId = u32;
-/// A distinct template, with the subscriptions that share its result.
+/// A distinct pair of template and conditions, with the subscriptions that share its result.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    pub(crate) template: Template,
+    pub(crate) template: Interned<Template>,
+    pub(crate) conditions: LoopConditions,
     /// Whether the query has a result only if one of its selecting expressions returns an item.
     pub(crate) is_selecting: bool,
     /// See [`is_directly_writable`].
@@ -64,6 +66,10 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    fn key(&self) -> (&Interned<Template>, &LoopConditions) {
+        (&self.template, &self.conditions)
+    }
+
     /// Whether any subscription of the plan has `notify_empty`.
     pub(crate) fn notifies_empty(&self) -> bool {
         self.notify_empty_count > 0
@@ -100,6 +106,8 @@ pub struct Segment {
     hasher: FixedState,
     /// The namespaces and stream name of the latest registration.
     last_context: (Namespaces, Option<Arc<str>>),
+    /// Whether any subscription reads only a named stream of documents.
+    pub(crate) has_named_stream: bool,
     /// Collects derived filters until [`Self::finish`] turns them into `filters`.
     filter_builder: FilterIndexBuilder,
     filters: FilterIndex,
@@ -162,6 +170,7 @@ impl Segment {
             warnings: HashMap::default(),
             hasher: FixedState::default(),
             last_context: Default::default(),
+            has_named_stream: false,
             filter_builder: FilterIndexBuilder::default(),
             filters: FilterIndex::default(),
             pending_forms: PendingForms::default(),
@@ -293,6 +302,7 @@ impl Segment {
     fn add(&mut self, registration: Registration, warning: Option<Box<str>>) {
         let Registration { id, query, namespaces, stream, notify_empty, module } = registration;
         let (namespaces, stream) = self.share_context(namespaces, stream);
+        self.has_named_stream |= stream.is_some();
         let compiled = compile(&module, &mut self.operators);
         let plan = self.intern_plan(compiled, &module);
         let subscription = Subscription { id, query, namespaces, stream, notify_empty, plan };
@@ -343,11 +353,12 @@ impl Segment {
         self.last_context.clone()
     }
 
-    /// Returns the plan with the query's template. For a new template, adds a plan and derives its filters.
+    /// Returns the plan with the query's template and conditions. If it is new, derives its filters.
     fn intern_plan(&mut self, compiled: CompiledQuery, module: &Module) -> PlanId {
-        let CompiledQuery { template, is_selecting, skeleton_errors } = compiled;
-        let hash = self.hasher.hash_one(&template);
-        if let Some(plan) = self.plans_by_template.find(hash, |plan| self.plans[*plan as usize].template == template) {
+        let CompiledQuery { template, conditions, is_selecting, skeleton_errors } = compiled;
+        let key = (&template, &conditions);
+        let hash = self.hasher.hash_one(key);
+        if let Some(plan) = self.plans_by_template.find(hash, |plan| self.plans[*plan as usize].key() == key) {
             return *plan;
         }
         let id = self.plans.len() as PlanId;
@@ -358,6 +369,7 @@ impl Segment {
             return_streams: returned.into(),
             is_directly_writable: is_directly_writable(&template, &self.operators),
             template,
+            conditions,
             is_selecting,
             program: is_naive.then(|| Box::new(Program::new(&module.body, module.slots, &mut self.operators.symbols))),
             subscriptions: SmallVec::new(),
@@ -366,7 +378,7 @@ impl Segment {
         });
         self.index_plan(id, module, skeleton_errors);
         let (plans, hasher) = (&self.plans, &self.hasher);
-        self.plans_by_template.insert_unique(hash, id, |plan| hasher.hash_one(&plans[*plan as usize].template));
+        self.plans_by_template.insert_unique(hash, id, |plan| hasher.hash_one(plans[*plan as usize].key()));
         id
     }
 

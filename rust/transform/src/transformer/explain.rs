@@ -9,7 +9,7 @@ use crate::plan::Operators;
 use crate::plan::conditions::{ConditionId, ConditionKind, Constant};
 use crate::plan::streams::{AccessMethod, StreamId};
 use crate::plan::template::{AttributePart, ContentPart, Template};
-use crate::segment::{PlanId, Segment, Strategy};
+use crate::segment::{Plan, PlanId, Segment, Strategy};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_index::population::SnapshotSegment;
@@ -59,7 +59,7 @@ pub fn explain(entry: &SnapshotSegment<Segment>, plan: PlanId) -> Vec<OperatorLi
         let plan = segment.plan(id);
         if has_live_subscription(entry, id) {
             let (mut streams, mut conditions) = (HashSet::default(), HashSet::default());
-            collect_operators(&plan.template, &mut streams, &mut conditions);
+            collect_operators(plan, &plan.template, &mut streams, &mut conditions);
             for stream in streams {
                 *uses.streams.entry(stream).or_default() += 1;
             }
@@ -68,7 +68,7 @@ pub fn explain(entry: &SnapshotSegment<Segment>, plan: PlanId) -> Vec<OperatorLi
             }
         }
     }
-    let mut explainer = Explainer { segment, operators, uses, lines: Vec::new() };
+    let mut explainer = Explainer { segment, plan: segment.plan(plan), operators, uses, lines: Vec::new() };
     explainer.explain_template(&segment.plan(plan).template, 0);
     explainer.lines
 }
@@ -79,6 +79,7 @@ pub fn triggers(segment: &Segment, plan: PlanId) -> Vec<String> {
 }
 
 fn collect_operators(
+    plan: &Plan,
     template: &Template,
     streams: &mut HashSet<StreamId, FixedState>,
     conditions: &mut HashSet<ConditionId, FixedState>,
@@ -92,20 +93,20 @@ fn collect_operators(
             }
             for part in &element.content {
                 if let ContentPart::Template(template) = part {
-                    collect_operators(template, streams, conditions);
+                    collect_operators(plan, template, streams, conditions);
                 }
             }
         }
         Template::Sequence(templates) => {
-            templates.iter().for_each(|template| collect_operators(template, streams, conditions))
+            templates.iter().for_each(|template| collect_operators(plan, template, streams, conditions))
         }
         Template::Nodes(stream) => {
             streams.insert(*stream);
         }
         Template::Loop(for_loop) => {
             streams.insert(for_loop.stream);
-            conditions.extend(&for_loop.conditions);
-            collect_operators(&for_loop.body, streams, conditions);
+            conditions.extend(plan.conditions.of(for_loop));
+            collect_operators(plan, &for_loop.body, streams, conditions);
         }
         Template::Residual(_) => {}
     }
@@ -113,6 +114,7 @@ fn collect_operators(
 
 struct Explainer<'p> {
     segment: &'p Segment,
+    plan: &'p Plan,
     operators: &'p Operators,
     uses: UseCounts,
     lines: Vec<OperatorLine>,
@@ -184,7 +186,7 @@ impl Explainer<'_> {
                     self.other_user_count(for_loop.stream),
                     why,
                 );
-                for condition in &for_loop.conditions {
+                for condition in self.plan.conditions.of(for_loop) {
                     self.explain_condition(*condition, depth + 1);
                 }
                 if !for_loop.order.is_empty() {

@@ -17,15 +17,29 @@ use crate::Snapshot;
 use crate::error::TransformError;
 use crate::execute::Execution;
 use crate::execute::groups::GroupResult;
+use crate::plan::template::Template;
 use crate::segment::{PlanId, Segment, SubscriptionNumber};
 use crate::worker::Worker;
 use limits::Budgets;
 use profile::add_profile;
 use results::{live_subscriptions, relies_on_schema};
 use sardonyx_document::Document;
+use sardonyx_index::cache_lines::prefetch;
 use sardonyx_index::population::SnapshotSegment;
 use std::borrow::Cow;
 use std::time::Instant;
+
+/// Candidates are scattered among all plans. So this starts loading the third of the `next` plans, the template of the
+/// second, and the content of the first, each through a pointer that the previous call has loaded.
+#[inline]
+fn prefetch_plans(segment: &Segment, next: &[PlanId]) {
+    let [first, second, third, ..] = *next else { return };
+    prefetch(segment.plan(third));
+    prefetch(&*segment.plan(second).template);
+    if let Template::Element(element) = &*segment.plan(first).template {
+        prefetch(&*element.content);
+    }
+}
 
 /// Runs one round on one segment. `plans` is `None` in the first round, which runs all candidates, and lists the plans
 /// to retry in later rounds. Plans that exceed their allowance are returned as failures.
@@ -49,7 +63,10 @@ fn transform_segment(
     let mut execution = Execution::new(segment, worker, document, budgets.cost.left());
     execution.add_failing_plans(&mut candidates);
     let mut charged = 0;
-    for id in plans.unwrap_or(&candidates) {
+    let plans = plans.unwrap_or(&candidates);
+    transformed.results.reserve(plans.len());
+    for (position, id) in plans.iter().enumerate() {
+        prefetch_plans(segment, &plans[position + 1..]);
         budgets.cost.charge(execution.cost() - charged);
         charged = execution.cost();
         let plan = segment.plan(*id);

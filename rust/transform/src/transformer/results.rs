@@ -71,5 +71,7 @@ pub(super) fn live_subscriptions<'p>(
     stream: Option<&'p str>,
 ) -> impl Iterator<Item = SubscriptionNumber> + 'p {
     let subscriptions = segment.plan(plan).subscriptions.iter().copied();
-    subscriptions.filter(move |id| !removed.contains(*id) && segment.subscription(*id).reads(stream))
+    subscriptions.filter(move |id| {
+        !removed.contains(*id) && (!segment.has_named_stream || segment.subscription(*id).reads(stream))
+    })
 }

@@ -8,7 +8,6 @@ use super::equal_pairs::PairMarks;
 use super::late_documents::LateRequests;
 use super::packed::PackedWatches;
 use super::silences::ReportedSilences;
-use crate::collections::cache_lines::prefetch;
 use crate::collections::slab::Slab;
 use crate::ids::TupleId;
 use crate::plan::absences::shapes::{Awaited, ShapeMember};
@@ -19,6 +18,7 @@ use crate::time::StreamSetQueues;
 use crate::time::timers::{TIMER_BYTES, Timer, TimerTask};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use sardonyx_index::cache_lines::prefetch;
 use smallvec::SmallVec;
 
 pub(crate) type WatchId = u32;

@@ -5,7 +5,6 @@
 //! of their blocks. A family is one group too, whose terms are evaluated as the search needs them.
 
 use super::decisions::CandidateQuery;
-use crate::collections::cache_lines::prefetch;
 use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
@@ -23,6 +22,7 @@ use crate::state::tuples::values::Values;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_document::NodeId;
+use sardonyx_index::cache_lines::prefetch;
 use smallvec::SmallVec;
 
 /// The cost of visiting a form, in addition to evaluating it.

@@ -27,10 +27,10 @@ pub(crate) use projections::{Fingerprint, Fingerprints, ProjectedValues, Project
 pub(crate) use pruning::{InputSummaries, ValueSummary};
 pub(crate) use term_table::{PairTest, TermTable, VariantEvaluator};
 
-use crate::collections::cache_lines::prefetch;
 use crate::plan::parts::OperandId;
 use comparisons::IndexedComparison;
 use expression::Evaluation;
+use sardonyx_index::cache_lines::prefetch;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
 use sardonyx_query::syntax::xscl::ast;
 use smallvec::SmallVec;

@@ -15,9 +15,9 @@ mod xpath3;
 pub(crate) use conversions::{Conversion, ExpectedTexts};
 pub(super) use source::TermSource;
 
-use crate::collections::cache_lines::prefetch;
 use crate::plan::conditions::typed_comparisons::TypedComparison;
 use crate::plan::patterns::verbatim::{verbatim_items, verbatim_texts};
+use sardonyx_index::cache_lines::prefetch;
 
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::{Cell, Constant, ConstantRef, Expr, ExprId, Query};

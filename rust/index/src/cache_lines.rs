@@ -1,6 +1,6 @@
 //! Asks the processor to load memory into its cache, without waiting for that memory.
 
-use sardonyx_index::prefetch::prefetch_line;
+use crate::prefetch::prefetch_line;
 use std::sync::Arc;
 
 const LINE_BYTES: usize = 64;
@@ -9,7 +9,7 @@ const MAX_BYTES: usize = 8 * LINE_BYTES;
 
 /// Starts loading a value, but not the memory that it points to. This affects only speed.
 #[inline]
-pub(crate) fn prefetch<T: ?Sized>(value: &T) {
+pub fn prefetch<T: ?Sized>(value: &T) {
     let Some(last) = size_of_val(value).min(MAX_BYTES).checked_sub(1) else { return };
     let start = std::ptr::from_ref(value).cast::<i8>();
     for line in 0..=last / LINE_BYTES {
@@ -20,7 +20,7 @@ pub(crate) fn prefetch<T: ?Sized>(value: &T) {
 
 /// Starts loading a shared text and its reference counts, which precede the text.
 #[inline]
-pub(crate) fn prefetch_text(text: &Arc<str>) {
+pub fn prefetch_text(text: &Arc<str>) {
     prefetch_line(text.as_ptr().wrapping_sub(2 * size_of::<usize>()).cast());
     prefetch(&**text);
 }
