@@ -155,6 +155,7 @@ def unanswered_after_a_long_order(*blocks: str) -> list[int]:
         "[count(line[contains(/order, concat(., 'x'))]) > 1]",
         "/line[sum(preceding-sibling::line) = 7]",
         "/line[contains(.., concat(., 'x'))]",
+        "/line[substring-after(.., .) = 'x']",
     ],
 )
 def test_a_condition_guards_a_costly_one_after_it(guard: str, costly: str) -> None:
@@ -166,6 +167,8 @@ def test_a_condition_guards_a_costly_one_after_it(guard: str, costly: str) -> No
     [
         ("[count(line) < 5000]", "[count(line) < 50][count(line[contains(.., concat(., 'x'))]) > 1]"),
         ("[id = ('1', '2')]", "[id = ('2', '3')][line[sum(preceding-sibling::line) = 7]]"),
+        ("[line[contains(.., .)]]", "[rush][line[contains(.., concat(., 'x'))]]"),
+        ("[line/id->c]", "[rush][line[contains(.., concat(., 'x'))]/id->c]"),
         ("[line]", "[rush][line[sum(preceding-sibling::line) = 7]]"),
         ("", "/line[../total > 5][sum(preceding-sibling::line) = 7]"),
         ("", "/line[../rush][count(../line[contains(.., concat(., 'x'))]) > 1]"),
@@ -173,6 +176,22 @@ def test_a_condition_guards_a_costly_one_after_it(guard: str, costly: str) -> No
 )
 def test_a_guard_holds_beside_looser_ones_and_if_it_reads_the_parent(blocks: tuple[str, str]) -> None:
     assert unanswered_after_a_long_order(*blocks) == [1]
+
+
+def test_a_guard_holds_beside_conditions_that_exceed_the_budget() -> None:
+    costly = "line[contains(.., concat(., 'x'))]"
+    blocks = [
+        *(f"[count({costly}) + count(h{number}) > 1]" for number in range(3)),
+        f"[{costly}]",
+        f"[rush][{costly}/id]",
+    ]
+    rule = "/call[id->a] NOT FOLLOWED BY{a = b, 1 h} /order#[id->b]"
+    settings = BrokerSettings(threads=1, limits=Limits(cost_limit=200_000))
+    broker = broker_of((rule.replace("#", block) for block in blocks), settings)
+    order = document(1, "order", "".join(f"<line><id>1</id>{number}</line>" for number in range(900)))
+    letters = broker.publish_many([document(0, "call"), order]).dead_letters
+    assert [letter.subscription_id for letter in letters] == ["0", "1", "2", "3"]
+    assert notified(broker) == [4]
 
 
 def test_a_costly_condition_follows_the_guards_that_come_and_go() -> None:

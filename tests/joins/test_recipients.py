@@ -6,7 +6,7 @@ from random import Random
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, Limits
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits
 from tests.support.generators.composed.documents import NOW
 
 PAIR = "/order[id->a] FOLLOWED BY{a = b, WINDOW h} /ship[id->b]"
@@ -52,6 +52,17 @@ def test_the_subscribers_of_one_query_get_their_own_results_and_keys():
     ]
     found = [(item.key, item.result) for item in broker.advance(NOW + timedelta(days=1))]
     assert found == [row for row in expected for _ in range(2)]
+
+
+@pytest.mark.parametrize("has_results", [True, False])
+def test_a_publisher_shares_the_default_result_and_its_cost(has_results):
+    limits = Limits(output_bytes=25_000)
+    broker = Broker(BrokerSettings(limits=limits, joins=JoinSettings(results=has_results)))
+    query = PAIR.replace("WINDOW", "1")
+    broker.register_many([("plain", query, "xscl"), ("publisher", f"{query} PUBLISH pairs", "xscl")])
+    report = broker.publish_many([document("order", 0, "<id>1</id>" + "x" * 10_000), document("ship", 1)])
+    assert [item.result is not None for item in report] == [has_results] * 2
+    assert len(report.derived[0].payload) > 10_000
 
 
 def test_a_table_has_a_shared_result_once():

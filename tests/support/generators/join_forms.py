@@ -40,6 +40,7 @@ FIELDS: tuple[FormField, ...] = (
     lambda random: random.choice(("urgent", "not(urgent)")),
     lambda random: f"not(../value > {random.randrange(9)})",
     lambda random: f"count(preceding-sibling::line[tag = ../tag]) < {random.randint(1, 2)}",
+    lambda random: f"contains(../team, '{random.choice('v12')}')",
     lambda random: f"/*/team != 'v{random.randrange(4)}'",
 )
 CASTING_FIELDS: tuple[FormField, ...] = (

@@ -9,6 +9,7 @@ use super::Engine;
 use super::catch_up::catch_up;
 use super::firing::TimerRun;
 use super::joining::NotJoined;
+use super::notify::SharedContents;
 use super::outcome::{DerivedDocument, Outcome, Refusal, RefusedDocument, Warning};
 use super::publish::OutputOptions;
 use super::render::{ResultRenderer, internal_document_limits};
@@ -24,19 +25,17 @@ use crate::operators::totals::rows::DocumentRows;
 use crate::plan::budget::{Budget, BudgetLimits};
 use crate::plan::parts::PatternNodeId;
 use crate::plan::population::Population;
-use crate::plan::query::SubscriptionId;
 use crate::state::StateFull;
 use crate::state::admission::{Admission, ArrivedDocument, UNKNOWN_CONTENT};
 use crate::state::results::failure::{Failure, FailureReason};
-use crate::state::results::notification::{Notification, NotificationContent};
-use crate::state::results::query_result::QueryResult;
+use crate::state::results::notification::Notification;
 use crate::state::settings::Settings;
 use crate::state::uncertainty::inherited::document_carrier;
 use crate::state::uncertainty::missed::KeyDigests;
 use crate::state::uncertainty::ties::Obstacle;
 use crate::state::uncertainty::unreadable::Misreading;
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashSet;
 use sardonyx_document::parse_str;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -186,7 +185,7 @@ fn run_attempts(
             counts_only: output.counts_only,
             budget: &mut budget,
             renderer: ResultRenderer::new(now),
-            shared_contents: HashMap::default(),
+            shared_contents: SharedContents::default(),
             outcome: Outcome::default(),
             derived: VecDeque::new(),
             rows: Vec::new(),
@@ -266,8 +265,7 @@ pub(super) struct Attempt<'h> {
     pub(super) counts_only: bool,
     pub(super) budget: &'h mut Budget,
     pub(super) renderer: ResultRenderer,
-    /// The contents that several subscriptions share, by the first of them and the address of the result.
-    pub(super) shared_contents: HashMap<(SubscriptionId, *const QueryResult), Arc<NotificationContent>, FixedState>,
+    pub(super) shared_contents: SharedContents,
     pub(super) outcome: Outcome,
     /// The derived documents that have not been joined yet.
     pub(super) derived: VecDeque<DerivedDocument>,

@@ -7,7 +7,7 @@ use crate::plan::budget::{Budget, Payer};
 use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
-use crate::plan::subscription::{ContentClass, Subscription};
+use crate::plan::subscription::{ResultClass, Subscription};
 use crate::state::results::query_result::QueryResult;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -22,7 +22,7 @@ const KEY_BYTES: usize = 7;
 pub(super) struct Recipient<'p> {
     pub(super) number: SubscriptionId,
     pub(super) subscription: &'p Subscription,
-    /// The first of several subscriptions whose notifications have the same content.
+    /// The first of several subscriptions whose notifications have the same XML.
     pub(super) shares_with: Option<SubscriptionId>,
 }
 
@@ -57,7 +57,7 @@ impl<'p> Deliveries<'p> {
             self.recipients.push(Recipient { number, subscription, shares_with: None });
         }
         if self.recipients.len() > start + 1 {
-            find_shared_contents(&mut self.recipients[start..]);
+            find_shared_results(&mut self.recipients[start..]);
         }
         start..self.recipients.len()
     }
@@ -84,10 +84,10 @@ impl<'p> Deliveries<'p> {
     }
 }
 
-fn find_shared_contents(recipients: &mut [Recipient<'_>]) {
-    let mut firsts: HashMap<ContentClass, usize, FixedState> = HashMap::default();
+fn find_shared_results(recipients: &mut [Recipient<'_>]) {
+    let mut firsts: HashMap<ResultClass, usize, FixedState> = HashMap::default();
     for at in 0..recipients.len() {
-        let first = *firsts.entry(recipients[at].subscription.content_class).or_insert(at);
+        let first = *firsts.entry(recipients[at].subscription.result_class).or_insert(at);
         if first != at {
             let number = recipients[first].number;
             recipients[first].shares_with = Some(number);

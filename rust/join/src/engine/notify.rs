@@ -22,6 +22,11 @@ use sardonyx_transform::error::TransformError;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// The contents that several subscriptions share, each with the subscription for which it was made. The key is the first
+/// of those subscriptions, the address of the result, and whether the content has XML.
+pub(super) type SharedContents =
+    HashMap<(SubscriptionId, *const QueryResult, bool), (Arc<NotificationContent>, SubscriptionId), FixedState>;
+
 /// Costs in budget units. A notification also pays for each of its documents.
 pub(super) const NOTIFICATION_COST: u64 = 120;
 const BLOCK_COST: u64 = 10;
@@ -102,25 +107,31 @@ impl<'h> Attempt<'h> {
     }
 
     /// Returns the content of a notification, with XML if that is wanted or published, or `None` if the budget runs out.
-    /// The query pays once for a content that several subscriptions share.
+    /// The query pays once for XML that several subscriptions share.
     fn content(
         &mut self,
         Recipient { number, subscription, shares_with }: Recipient<'_>,
         result: &QueryResult,
     ) -> Result<Option<Arc<NotificationContent>>, TransformError> {
-        let shared = shares_with.map(|first| (first, std::ptr::from_ref(result)));
-        if let Some(content) = shared.and_then(|key| self.shared_contents.get(&key)) {
-            return Ok(Some(content.clone()));
+        let has_xml = self.engine.state.settings.results || subscription.publish.is_some();
+        let shared = shares_with.map(|first| (first, std::ptr::from_ref(result), has_xml));
+        if let Some((content, maker)) = shared.and_then(|key| self.shared_contents.get(&key)) {
+            let positions = &subscription.key_positions;
+            if positions.len() < 2 || *positions == self.population.subscriptions()[*maker].key_positions {
+                return Ok(Some(content.clone()));
+            }
+            let xml = content.result.clone();
+            return Ok(Some(Arc::new(NotificationContent::of(self.population, subscription, result, xml))));
         }
         let mut xml = None;
-        if self.engine.state.settings.results || subscription.publish.is_some() {
+        if has_xml {
             let payer = if shared.is_some() { Payer::Query(subscription.last_step()) } else { self.payer(number) };
             let Some(text) = self.renderer.render(subscription, result, self.budget, &payer)? else { return Ok(None) };
             xml = Some(text.into());
         }
         let content = Arc::new(NotificationContent::of(self.population, subscription, result, xml));
         if let Some(key) = shared {
-            self.shared_contents.insert(key, content.clone());
+            self.shared_contents.insert(key, (content.clone(), number));
         }
         Ok(Some(content))
     }

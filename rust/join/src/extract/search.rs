@@ -12,6 +12,7 @@ use super::variants::TestSearch;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
 use crate::plan::parts::{MentionPaths, OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
+use crate::plan::patterns::bounds::{Dimension, Measures};
 use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::thresholds::AncestorMeasures;
@@ -90,6 +91,7 @@ pub(super) fn search<'d>(
     let mut witnesses = search.witnesses(document);
     search.buffers.clear();
     *filter_budget = filter_budget.saturating_sub(limit - search.tests.remaining);
+    *filter_budget = filter_budget.saturating_sub(limit - search.tests.remaining_for_blocks);
     if !suspects.is_empty() {
         witnesses.doubts = find_doubts(population, document, search.symbols, &suspects, filter_budget);
     }
@@ -155,6 +157,25 @@ fn list_targets(
     }
     order.clear();
     suspects
+}
+
+/// Returns the measures of the optional tests at a node of the target `parent`, and at that node's ancestors. `node` is a
+/// position in `SearchBuffers::nodes`.
+fn ancestor_measures(population: &Population, buffers: &SearchBuffers, parent: Option<usize>, node: usize) -> Measures {
+    let mut measures = Measures::default();
+    let mut next = parent.map(|target| (&buffers.targets[target], node));
+    while let Some((target @ SearchTarget { found: Some(found), .. }, node)) = next {
+        // The measures of the optional tests are the last of each node.
+        let width = found.measures.len() / found.nodes.len();
+        let end = found.measures.start + (node - found.nodes.start + 1) * width;
+        let operands = population.parts().pattern_nodes[target.pattern_node].test_operands();
+        for (operand, measure) in operands.iter().zip(&buffers.measures[end - operands.len()..end]) {
+            measures.0.push((Dimension { is_left: false, operand: *operand }, measure.clone()));
+        }
+        let above = target.parent.map(|above| &buffers.targets[above]);
+        next = above.map(|above| (above, above.nodes().start + buffers.nodes[node].0 as usize));
+    }
+    measures
 }
 
 /// The search of one document. A target has either all of its results in the buffers, or none.
@@ -288,7 +309,8 @@ impl<'s> DocumentSearch<'s> {
             }
             let keys = mention.map_or(Some(Vec::new()), |paths| self.select_for_each_key(paths))?;
             let mut tests = tested.map_or_else(Vec::new, |path| self.measure_tests(pattern_node, path));
-            let mut optional = self.tests.measures_of_optional_tests(pattern_node, &self.buffers.selected);
+            let above = || ancestor_measures(population, self.buffers, parent, from);
+            let mut optional = self.tests.measures_of_optional_tests(pattern_node, &self.buffers.selected, above);
             for at in 0..self.buffers.selected.len() {
                 let passed = optional.iter().enumerate().filter(|(_, measures)| measures[at].is_some());
                 let passed = passed.fold(0, |bits, (position, _)| bits | test_bit(position));
@@ -472,11 +494,12 @@ impl<'s> DocumentSearch<'s> {
         Some(())
     }
 
-    /// Builds one witness for each root that some query accepts. The values borrow from the document, which outlives the search.
+    /// Builds one witness for each root, beginning with the first that some query accepts. The values borrow from the
+    /// document, which outlives the search.
     fn witnesses<'d>(&mut self, document: &'d Document) -> Witnesses<'d> {
         let mut ranges = std::mem::take(&mut self.buffers.root_ranges);
         let targets = &self.buffers.targets;
-        let mut unsearched = Vec::from_iter(self.tests.unsearched.iter().copied());
+        let mut unsearched = Vec::from_iter(self.tests.undecided_variants());
         unsearched.extend(targets.iter().filter(|target| target.found.is_none()).map(|target| target.pattern_node));
         let roots = targets.iter().filter(|target| target.parent.is_none()).map(|target| target.nodes().len());
         let mut tuples = Vec::with_capacity(roots.sum());
@@ -490,12 +513,14 @@ impl<'s> DocumentSearch<'s> {
                     self.population.parts().pattern_nodes[target.pattern_node].search_count > 0
                         && !target.nodes().is_empty()
                 });
-            let blocks = self.population.accepting_blocks(source_targets[0].source);
+            let mut blocks = self.population.accepting_blocks(source_targets[0].source);
             for root in (0..source_targets[0].nodes().len()).filter(|_| occurs) {
                 let witness = self.witness(document, source_targets, first, root, &mut ranges);
                 if blocks.is_none_or(|blocks| self.tests.may_reach(blocks, &witness.measures(self.population.parts())))
                 {
                     tuples.push(witness);
+                    // Joins need the document now, so checking its further roots would only cost time.
+                    blocks = None;
                 }
             }
             first += source_targets.len();

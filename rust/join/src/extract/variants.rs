@@ -53,8 +53,12 @@ pub(super) struct TestSearch<'s> {
     /// The budget of all tests. Each test may spend most of the rest, and at least `min_allowance`.
     pub(super) remaining: u64,
     min_allowance: u64,
+    /// The budget for searching the blocks. It is separate, so that a failing test does not switch off the guards.
+    pub(super) remaining_for_blocks: u64,
     /// The variants that have exceeded the budget.
-    pub(super) unsearched: BTreeSet<VariantId>,
+    unsearched: BTreeSet<VariantId>,
+    /// For those of a costly test, whether one of their blocks has passed its guards.
+    needed_failures: BTreeMap<VariantId, bool>,
 }
 
 impl<'s> TestSearch<'s> {
@@ -75,7 +79,9 @@ impl<'s> TestSearch<'s> {
             evaluator: None,
             remaining,
             min_allowance,
+            remaining_for_blocks: remaining,
             unsearched: BTreeSet::new(),
+            needed_failures: BTreeMap::new(),
         }
     }
 
@@ -85,11 +91,12 @@ impl<'s> TestSearch<'s> {
     }
 
     /// Returns the measures of each optional test of a pattern node. A costly test comes after the others, and rejects
-    /// the nodes at which those rule out all of its blocks.
+    /// the nodes at which those rule out all of its blocks. `above` gives the measures of the ancestors' optional tests.
     pub(super) fn measures_of_optional_tests(
         &mut self,
         pattern_node: &PatternNode,
         nodes: &[NodeId],
+        above: impl Fn() -> Measures,
     ) -> SmallVec<[Vec<Option<Measure>>; 4]> {
         let operands = pattern_node.test_operands();
         if operands.is_empty() {
@@ -107,9 +114,16 @@ impl<'s> TestSearch<'s> {
         }
         for ((_, operand), blocks) in guarded {
             let Some(position) = operands.iter().position(|other| other == operand) else { continue };
-            let is_needed = |at: &usize| self.may_reach(blocks, &measures_at(operands, &by_test, *at));
+            let above = above();
+            let is_needed = |at: &usize| self.may_reach(blocks, &measures_at(&above, operands, &by_test, *at));
             let needed: Vec<usize> = (0..nodes.len()).filter(is_needed).collect();
             let measures = self.optional_measures(*operand, &Vec::from_iter(needed.iter().map(|at| nodes[*at])));
+            for (variant, only_variant) in self.failures_in_doubt(*operand) {
+                by_test[position].fill(only_variant);
+                let is_needed = |at: &usize| self.may_reach(blocks, &measures_at(&above, operands, &by_test, *at));
+                let is_needed = needed.iter().any(is_needed);
+                self.needed_failures.insert(variant, is_needed);
+            }
             by_test[position].fill(None);
             for (at, measure) in needed.into_iter().zip(measures) {
                 by_test[position][at] = measure;
@@ -118,11 +132,34 @@ impl<'s> TestSearch<'s> {
         by_test
     }
 
-    /// Whether `measures` reach the bounds of any block. Once the budget is used up, they are assumed to.
+    /// Lists the variants of a costly test that have exceeded the budget, but that no block is known to need. Each comes
+    /// with a measure that admits only its blocks.
+    fn failures_in_doubt(&self, operand: OperandId) -> Vec<(VariantId, Option<Measure>)> {
+        let variants = &self.population.parts().variants;
+        let is_in_doubt =
+            |id: &&VariantId| variants[**id].operand == operand && self.needed_failures.get(*id) != Some(&true);
+        let with_measure = |id: &VariantId| {
+            if variants.tests[&operand].is_threshold() {
+                return (*id, Some(Measure::ALL));
+            }
+            let number = variants[*id].number as usize;
+            let mut words = vec![0; number / WORD_BITS + 1];
+            flip(&mut words, number);
+            (*id, Measure::from_words(&words))
+        };
+        self.unsearched.iter().filter(is_in_doubt).map(with_measure).collect()
+    }
+
+    /// The variants that have exceeded the budget, apart from those whose guards have failed wherever that happened.
+    pub(super) fn undecided_variants(&self) -> impl Iterator<Item = VariantId> {
+        self.unsearched.iter().copied().filter(|id| self.needed_failures.get(id) != Some(&false))
+    }
+
+    /// Whether `measures` reach the bounds of any block. Once their allowance is used up, they are assumed to.
     pub(super) fn may_reach(&mut self, blocks: &BoundIndex<QueryId>, measures: &Measures) -> bool {
         let mut visited = 0;
-        let is_reached = self.remaining == 0 || blocks.is_any_reached(measures, &mut visited);
-        self.remaining = self.remaining.saturating_sub(visited * TREE_NODE_COST);
+        let is_reached = self.remaining_for_blocks == 0 || blocks.is_any_reached(measures, &mut visited);
+        self.remaining_for_blocks = self.remaining_for_blocks.saturating_sub(visited * TREE_NODE_COST);
         is_reached
     }
 
@@ -310,9 +347,9 @@ impl<'s> TestSearch<'s> {
     }
 }
 
-/// The measures of the node at one position, given those of each operand for all nodes.
-fn measures_at(operands: &[OperandId], by_test: &[Vec<Option<Measure>>], at: usize) -> Measures {
-    let mut measures = Measures::default();
+/// The measures of the node at one position, given those of its ancestors, and those of each operand for all nodes.
+fn measures_at(above: &Measures, operands: &[OperandId], by_test: &[Vec<Option<Measure>>], at: usize) -> Measures {
+    let mut measures = above.clone();
     for (operand, of_test) in operands.iter().zip(by_test) {
         let measure = of_test[at].clone().unwrap_or(Measure::NONE);
         measures.0.push((Dimension { is_left: false, operand: *operand }, measure));

@@ -63,8 +63,8 @@ pub(crate) enum ResultTemplate {
     },
 }
 
-/// A hash that is equal for those subscriptions of one query whose notifications have the same content.
-pub(crate) type ContentClass = u128;
+/// A hash that is equal for those subscriptions of one query whose notifications have the same XML.
+pub(crate) type ResultClass = u128;
 
 /// How the blocks of a subscription are shared. This depends on earlier registrations, so saved states record it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -136,7 +136,7 @@ pub struct Subscription {
     pub(crate) key_positions: Box<[u32]>,
     pub(crate) template: ResultTemplate,
     pub(crate) total: Option<TotalNames>,
-    pub(crate) content_class: ContentClass,
+    pub(crate) result_class: ResultClass,
     /// In microseconds, if the last step has quiet keys. `i64::MAX` means for ever.
     pub(crate) quiet_period: i64,
     pub(crate) quiet_group: Option<QuietId>,
@@ -155,14 +155,12 @@ impl Subscription {
         format!("{:?}", (&self.query, &self.namespaces, &self.stream)).into_bytes()
     }
 
-    /// Subscriptions with the default result have the same content if they order their keys alike, and if all or none
-    /// publish it. Other subscriptions must have the same text.
-    pub(super) fn compute_content_class(&self) -> ContentClass {
-        let has_default_result = matches!(self.template, ResultTemplate::Roots) && self.total.is_none();
-        let mut bytes = if has_default_result { Vec::new() } else { self.identity() };
-        bytes.push(u8::from(self.publish.is_some()));
-        bytes.extend(self.key_positions.iter().flat_map(|position| position.to_le_bytes()));
-        ContentClass::from_le_bytes(Blake2b::<U16>::digest(bytes).into())
+    /// All subscriptions with the default result have one class. Other subscriptions must have the same text.
+    pub(super) fn compute_result_class(&self) -> ResultClass {
+        if matches!(self.template, ResultTemplate::Roots) && self.total.is_none() {
+            return 0;
+        }
+        ResultClass::from_le_bytes(Blake2b::<U16>::digest(self.identity()).into())
     }
 
     /// Recreates the registration by parsing the query again.

@@ -4,7 +4,7 @@
 //! its nodes. The exception is an equality that every subscriber has, such as `customer = 'c7'`. A node has only one
 //! customer, so it is still stored once, and the nodes of different customers never meet in a join.
 //!
-//! The structure is evaluated before all tests. So an equality of unbounded cost becomes a test if it follows another
+//! The structure is evaluated before all tests. So a costly equality becomes a test if it follows another
 //! conjunct, which may be there to guard it (`plan/variants/acceptance.rs`).
 
 use crate::collections::persistent::SharedMap;
@@ -119,7 +119,7 @@ impl SkeletonHistory {
 
     fn choose(&self, paths: &mut Paths, path: &DividedPath, position: usize, has_general_having: bool) -> Choice {
         let conjunct = &path.conjuncts[position];
-        let may_have_guard = conjunct.cost == Cost::Unbounded && position > 0;
+        let may_have_guard = conjunct.cost > Cost::Local && position > 0;
         if !may_have_guard && self.keeps_equality(paths, path, position, has_general_having) {
             return Choice::Structure;
         }

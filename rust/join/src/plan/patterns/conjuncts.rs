@@ -9,7 +9,9 @@ use super::paths::{CompiledPath, PathBounds, PathId, Paths, subexpression};
 use super::selectivity::{selective_slots, slots_below};
 use super::split::{TestContext, as_predicate, build_path, context_of, steps_of};
 use super::thresholds::thresholds_in_condition;
-use sardonyx_query::ir::cells::{Axis, Constant, Expr, ExprId, Function, PathStart, Query, QueryBuilder, Step, Type};
+use sardonyx_query::ir::cells::{
+    Axis, Constant, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step, Type,
+};
 use sardonyx_query::syntax::xscl::ast::Reference;
 use smallvec::SmallVec;
 
@@ -59,9 +61,9 @@ impl Constants {
 /// How the cost of evaluating a condition at all nodes may grow with the document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cost {
-    /// The condition reads only the subtree of its node.
+    /// The condition reads only the subtree of its node, or compares other fields with constants, as `../total > 5` does.
     Local,
-    /// It also reads from an ancestor or from the root, as `../total > 5` does. That is usually cheap.
+    /// It computes with an ancestor or with the root, as `contains(.., .)` does.
     Outside,
     /// It has a loop or a step to the side, or it leaves its node inside a nested predicate.
     Unbounded,
@@ -90,7 +92,7 @@ impl Cost {
             });
             costs.push(cost);
         }
-        costs[condition.root as usize]
+        if compares_fields(condition, &costs, condition.root) { Cost::Local } else { costs[condition.root as usize] }
     }
 
     fn of_axis(axis: Axis) -> Cost {
@@ -99,6 +101,24 @@ impl Cost {
             Axis::Following | Axis::FollowingSibling | Axis::Preceding | Axis::PrecedingSibling => Cost::Unbounded,
             _ => Cost::Local,
         }
+    }
+}
+
+/// Whether an expression only tests paths of parent, child and attribute steps, or compares those with constants.
+fn compares_fields(condition: Query<'_>, costs: &[Cost], id: ExprId) -> bool {
+    let holds = |operand| compares_fields(condition, costs, operand);
+    let is_constant = |operand| condition.facts(operand).is_closed() && costs[operand as usize] == Cost::Local;
+    let is_plain =
+        |step: Step| step.predicates == NONE && matches!(step.axis, Axis::Parent | Axis::Child | Axis::Attribute);
+    match condition.expr(id) {
+        Expr::And(a, b) | Expr::Or(a, b) => holds(a) && holds(b),
+        Expr::Call(Function::Not | Function::Boolean, arguments) => condition.list(arguments).all(holds),
+        Expr::Compare(_, a, b) | Expr::General(_, a, b) | Expr::Value(_, a, b) => {
+            (is_constant(b) && holds(a)) || (is_constant(a) && holds(b))
+        }
+        Expr::Cast(_, _, operand) => holds(operand),
+        Expr::Path(PathStart::Context | PathStart::Root, first) => condition.steps(first).all(is_plain),
+        _ => false,
     }
 }
 

@@ -183,7 +183,7 @@ impl Population {
             key_positions,
             template: shape,
             total,
-            content_class: 0,
+            result_class: 0,
             quiet_period: parsed.quiet.as_ref().map_or(0, |quiet| quiet.period_us.unwrap_or(i64::MAX)),
             quiet_group: None,
             publish,
@@ -191,7 +191,7 @@ impl Population {
             reads: reads.into(),
             warning: None,
         };
-        subscription.content_class = subscription.compute_content_class();
+        subscription.result_class = subscription.compute_result_class();
         subscription.quiet_group = self.find_quiet_group(&subscription, body);
         self.count_late_readers(&subscription, true);
         let number = self.subscriptions.insert(subscription);

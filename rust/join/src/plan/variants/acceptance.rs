@@ -7,7 +7,7 @@
 //! Likewise, the first condition of `[count(line) < 50][…]` may be there to *guard* a costly second one. So a costly test
 //! is evaluated only at the nodes that pass the other tests of some block which uses it.
 
-use crate::plan::parts::{OperandId, Parts, QueryId, Reading, SourceId};
+use crate::plan::parts::{OperandId, Parts, PatternNodeId, QueryId, Reading, SourceId};
 use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::patterns::conjuncts::Cost;
 use crate::plan::patterns::measures::OMITTED;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 /// For each costly test, cheapest first, the blocks that use it. Their bounds are those of the optional tests on the
-/// same pattern node.
+/// same pattern node and on its ancestors.
 pub(crate) type GuardedTests = BTreeMap<(Cost, OperandId), BoundIndex<QueryId>>;
 
 /// The blocks that read one source, with one entry for each side of a query. Each index is built when a document first
@@ -47,8 +47,10 @@ impl Parts {
     fn costly_tests(&self, bounds: &[Bound]) -> Vec<((Cost, OperandId), Vec<Bound>)> {
         let entry = |id: OperandId| {
             let cost = self.variants.tests.get(&id)?.key.as_ref()?.cost;
-            let tests = self.pattern_nodes[self.operands[id].pattern_node].test_operands();
-            let guards = bounds.iter().filter(|bound| tests.contains(&bound.dimension.operand));
+            let parent_of = |node: &PatternNodeId| self.pattern_nodes[*node].key.parent;
+            let nodes = std::iter::successors(Some(self.operands[id].pattern_node), parent_of);
+            let tests = nodes.flat_map(|node| self.pattern_nodes[node].test_operands());
+            let guards = bounds.iter().filter(|bound| tests.clone().any(|test| *test == bound.dimension.operand));
             (cost > Cost::Local).then(|| ((cost, id), guards.map(Bound::on_right_side).collect()))
         };
         bounds.iter().filter(|bound| bound.min != OMITTED).filter_map(|bound| entry(bound.dimension.operand)).collect()
