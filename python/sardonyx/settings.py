@@ -409,7 +409,7 @@ class BrokerSettings(Settings, OldBrokerSettings, frozen=True):
     )
     dtd: Dtd | None = _setting(
         None,
-        "The DTD that most documents follow: a file, or text. It makes transformations and the matcher `xpush` faster, "
+        "The DTD that most documents follow: a file, or text. It makes transformations faster, "
         "and changes no result: documents that do not follow it are still matched. A saved index keeps it. "
         "Commands and the service's sources also take entities from it, except a feed without `record`. A `Broker` "
         "and HTTP publishing do not, and default attributes are never added.",

@@ -117,7 +117,7 @@ def subscription_options(command: Callable[..., Any], required: bool = True) -> 
     dtd = click.option(
         "--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
         help="The DTD that most documents follow. Files get their entities from it. Its content models make "
-        "transformations and the matcher xpush faster; a saved index keeps these.",
+        "transformations faster; a saved index keeps these.",
     )  # fmt: skip
     return sources_option("a folder of these, or a saved index", required)(reading_options(dtd(command)))
 

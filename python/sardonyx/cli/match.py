@@ -90,7 +90,7 @@ With --json each line has at least the keys of one of these
 @common.UNTIL
 @common.ARRIVAL
 @click.option("--matcher", type=click.Choice(get_args(MatcherName)),
-              help="The shared index, the XPush machine (for very many similar documents), or each query separately "
+              help="The shared index, the reference machine of the XPush paper, or each query separately "
                    "(the slow reference implementation).  [default: inverted]")  # fmt: skip
 @click.option("--threads", type=click.IntRange(1, 1024), help="Threads to match with.  [default: all CPUs]")
 @click.option("--nodes", is_flag=True, help="Also show what each filter selected.")
