@@ -194,6 +194,18 @@ def test_a_guard_holds_beside_conditions_that_exceed_the_budget() -> None:
     assert notified(broker) == [4]
 
 
+@pytest.mark.parametrize("comparison", ["> 0", "= 2", "!= 0"])
+def test_a_condition_that_exceeds_the_budget_on_a_derived_document_gives_a_dead_letter(comparison: str) -> None:
+    blocks = [f"[rush][count(line[contains(.., concat(., '2'))]) {comparison}]", "[rush]", "[line > 5]", ""]
+    lines = "".join(f"<line>{number}</line>" for number in range(900))
+    queries = ["SELECT <copy><rush/>{$o/line}</copy> FROM /order->o PUBLISH out"]
+    queries += [f"out/copy{block}->c" for block in blocks]
+    broker = broker_of(queries, BrokerSettings(threads=1, limits=Limits(cost_limit=2_000_000)))
+    report = broker.publish(document(0, "order", lines))
+    assert [(letter.subscription_id, letter.kind) for letter in report.dead_letters] == [("1", "cost_limit")]
+    assert [item.subscription_id for item in report] == ["0", "2", "3", "4"]
+
+
 def test_a_costly_condition_follows_the_guards_that_come_and_go() -> None:
     rule = "/ticket[value > #][count(for $i in 1 to 3 return age) > 2][id->a] FOLLOWED BY{a = b, 1 h} /reply[id->b]"
     broker = broker_of([rule.replace("#", "20")])

@@ -20,6 +20,7 @@ use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
+use crate::plan::variants::VariantId;
 use crate::plan::variants::index::filter_name;
 use crate::plan::variants::optional::test_bit;
 use foldhash::fast::FixedState;
@@ -35,6 +36,7 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// Costs in budget units.
 const ROOT_COST: u64 = 50;
@@ -206,6 +208,10 @@ impl<'s> DocumentSearch<'s> {
     /// The number of targets.
     pub(super) fn len(&self) -> usize {
         self.buffers.targets.len()
+    }
+
+    pub(super) fn exclude_variants(&mut self, ids: Option<Arc<BTreeSet<VariantId>>>) {
+        self.tests.excluded = ids;
     }
 
     pub(super) fn pattern_node(&self, at: usize) -> PatternNodeId {

@@ -20,6 +20,7 @@ use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Longer inputs seldom recur, and are not cached.
 const MAX_KEY_BYTES: usize = 256;
@@ -57,7 +58,9 @@ pub(super) struct TestSearch<'s> {
     pub(super) remaining_for_blocks: u64,
     /// The variants that have exceeded the budget.
     unsearched: BTreeSet<VariantId>,
-    /// For those of a costly test, whether one of their blocks has passed its guards.
+    /// The variants that an earlier attempt has excluded. They are not evaluated one by one.
+    pub(super) excluded: Option<Arc<BTreeSet<VariantId>>>,
+    /// For the unsearched variants of costly tests, whether one of their blocks has passed its guards.
     needed_failures: BTreeMap<VariantId, bool>,
 }
 
@@ -81,8 +84,13 @@ impl<'s> TestSearch<'s> {
             min_allowance,
             remaining_for_blocks: remaining,
             unsearched: BTreeSet::new(),
+            excluded: None,
             needed_failures: BTreeMap::new(),
         }
+    }
+
+    fn is_skipped(&self, id: VariantId) -> bool {
+        self.unsearched.contains(&id) || self.excluded.as_ref().is_some_and(|ids| ids.contains(&id))
     }
 
     /// The budget of a test that the document has not needed so far.
@@ -187,17 +195,18 @@ impl<'s> TestSearch<'s> {
             self.thresholds.push((variant, ThresholdSearch::new(comparison, loosest, self.allowance())));
             self.thresholds.len() - 1
         });
+        let is_skipped = self.is_skipped(variant);
         let search = &mut self.thresholds[position].1;
         let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(self.document, self.symbols, 0));
         let allowance = search.remaining;
         let mut measures = Vec::with_capacity(nodes.len());
-        if !self.unsearched.contains(&variant) {
+        if !is_skipped {
             let context_nodes = nodes.iter().map(|node| context_node(self.document, context, *node));
             measures.extend(context_nodes.map_while(|node| search.measure(evaluator, node)));
         }
         self.remaining = self.remaining.saturating_sub(allowance - search.remaining);
         if measures.len() < nodes.len() {
-            self.unsearched.insert(variant);
+            self.unsearched.extend((!is_skipped).then_some(variant));
             measures.resize(nodes.len(), None);
         }
         measures
@@ -295,7 +304,7 @@ impl<'s> TestSearch<'s> {
         self.remaining = self.remaining.saturating_sub(allowance - *remaining);
         for (node, words) in nodes.iter().zip(found) {
             let measure = test.measure(&words);
-            if self.unsearched.is_empty() && self.write_key(operand, test, *node).is_some() {
+            if self.unsearched.is_empty() && self.excluded.is_none() && self.write_key(operand, test, *node).is_some() {
                 self.cache.insert(measure.clone());
             }
             progress.measures.insert(*node, measure);
@@ -313,7 +322,7 @@ impl<'s> TestSearch<'s> {
     ) {
         let ids = pending.into_iter().filter_map(|number| test.variant(number));
         // Each variant comes with the number of nodes at which it has been evaluated.
-        let mut pending: Vec<_> = ids.filter(|id| !self.unsearched.contains(id)).map(|id| (id, 0)).collect();
+        let mut pending: Vec<_> = ids.filter(|id| !self.is_skipped(*id)).map(|id| (id, 0)).collect();
         if pending.is_empty() {
             return;
         }

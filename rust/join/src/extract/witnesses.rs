@@ -209,6 +209,7 @@ pub(crate) fn extract_derived<'d>(
     let remaining = &mut budget.cost;
     let mut known = RootTexts::default();
     let found = search(population, worker, published, texts.then_some(&mut known), &mut filter_budget, |search| {
+        search.exclude_variants(budget.excluded_variants.clone());
         for at in 0..search.len() {
             if search.is_ready(at) {
                 let payer = Payer::PatternNode(search.pattern_node(at));
@@ -219,6 +220,10 @@ pub(crate) fn extract_derived<'d>(
         }
     });
     budget.filter_cost += filter_budget;
+    // Tests spend `filter_cost`, which has no accounts. A variant that has exceeded it makes the attempt fail too.
+    for id in found.unsearched.iter().filter(|id| population.parts().variants.get(**id).is_some()) {
+        budget.cost.refuse(Payer::PatternNode(*id));
+    }
     found
 }
 

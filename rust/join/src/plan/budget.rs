@@ -11,8 +11,10 @@ use super::population::Population;
 use super::query::SubscriptionId;
 use super::quiet::classes::QuietId;
 use super::totals::groupings::Groupings;
+use super::variants::VariantId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A part of the plan that work is charged to. Excluding a payer excludes all subscriptions that depend on it.
@@ -280,6 +282,8 @@ pub(crate) struct Budget {
     excluded: HashMap<Payer, ExceededLimit, FixedState>,
     /// The queries in `excluded`, sorted.
     excluded_queries: Vec<QueryId>,
+    /// The variants in `excluded`, if there are any.
+    pub(crate) excluded_variants: Option<Arc<BTreeSet<VariantId>>>,
 }
 
 /// The memory for a budget's first charges, which the engine lends to one budget after another.
@@ -312,6 +316,7 @@ impl Budget {
             unsearched,
             excluded: HashMap::default(),
             excluded_queries: Vec::new(),
+            excluded_variants: None,
         };
         if !budget.unsearched.is_empty() {
             budget.exclude(population, Vec::new());
@@ -379,6 +384,8 @@ impl Budget {
         let query = |payer: &Payer| if let Payer::Query(id) = payer { Some(*id) } else { None };
         self.excluded_queries = self.excluded.keys().filter_map(query).collect();
         self.excluded_queries.sort_unstable();
+        let variants = self.excluded_pattern_nodes().filter(|id| population.parts().variants.get(*id).is_some());
+        self.excluded_variants = Some(BTreeSet::from_iter(variants)).filter(|ids| !ids.is_empty()).map(Arc::new);
         for resource in [&mut self.cost, &mut self.output, &mut self.state] {
             for (payer, account) in &mut resource.accounts {
                 if self.excluded.contains_key(payer) {
