@@ -1,7 +1,7 @@
 """Random populations get the notifications of release 0.6.0, which is built from the git history.
 
-Deadlines that are due at one moment fire in the order of their stored nodes. So the whole order is compared with joins in
-the layout of that release, and today's layout must give the same notifications in each call.
+Deadlines that are due at one moment fire in the order of their stored nodes. So the whole order is compared with
+joins in the layout of that release, and today's layout must give the same notifications in each call.
 """
 
 import os
