@@ -83,13 +83,13 @@ def test_failed_casts_and_late_documents_affect_only_the_subscribers_who_accept_
 def test_hot_keys_give_the_answers_of_separate_blocks(tmp_path: Path, rule: str, count: int) -> None:
     separate = partial(broker_without_sharing, tmp_path)
     seeds_with_outcomes = 0
-    for seed in seeds(count):
-        if list(RULES)[seed % len(RULES)] == rule:
+    for seed in seeds(count + 5):
+        if list(RULES)[seed % len(RULES)] == rule and seeds_with_outcomes < count:
             scenario = scenario_with_forms(seed, is_busy=True)
             expected = outcomes(scenario, separate, separate)
             assert outcomes(scenario, Broker, Broker) == expected, seed
             seeds_with_outcomes += bool(expected)
-    assert seeds_with_outcomes > count / 2
+    assert seeds_with_outcomes == count
 
 
 @rounds(1, 20)
