@@ -89,9 +89,8 @@ impl RowCosts<'_> {
         test.is_look_up() || test == Test::Truth
     }
 
-    /// The cost under postings, in a signature of `rows` rows. If those `differ_in_one_bound` and in nothing else, they
-    /// are sorted by it, and columnar evaluation reads only one zone.
-    pub(super) fn alone(&self, rows: usize, differ_in_one_bound: bool) -> f64 {
+    /// The cost under postings, in a signature of `rows` rows.
+    pub(super) fn alone(&self, rows: usize) -> f64 {
         let mut shares: Vec<f64> = self.conditions.clauses.iter().filter_map(|clause| self.key_share(clause)).collect();
         shares.extend(self.conditions.hides_look_up.then_some(PRIOR_SHARE));
         let least = shares.iter().copied().fold(UNKNOWN_SHARE, f64::min);
@@ -104,8 +103,7 @@ impl RowCosts<'_> {
         let guards = self.required().filter(|clause| self.is_guard(clause));
         let passing = guards.filter_map(|clause| self.key_share(clause)).product::<f64>().min(candidates);
         let run = (passing * rows as f64).max(1.0);
-        let scanned = if differ_in_one_bound { (ZONE_ROWS as f64 / run).min(1.0) } else { self.scanned_clauses(run) };
-        let columnar = TABLE_COST / run + TABLE_CLAUSE_COST * scanned;
+        let columnar = TABLE_COST / run + TABLE_CLAUSE_COST * self.scanned_clauses(run);
         // The guards are tested once for each run of rows.
         candidates * GUARD_COST / run + passing * columnar.min(VERIFICATION_COST)
     }

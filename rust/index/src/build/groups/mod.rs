@@ -17,7 +17,6 @@ use super::builder::SegmentBuilder;
 use super::live_rows::SignatureRows;
 use crate::paths::{Edge, LinearPath};
 use crate::pattern::conditions::{Conjunct, Conjuncts};
-use crate::segment::zones::ZONE_ROWS;
 use catalog::{Catalog, RowConditions, RowLiteral};
 use costs::{GroupCost, RowCosts};
 use foldhash::fast::FixedState;
@@ -169,7 +168,7 @@ impl GroupPlan {
     }
 
     /// Sets the cheapest key of a signature, which its first row chooses. Returns `None` if a row has fewer than two
-    /// clauses, so that a group would only repeat the work of a posting.
+    /// clauses, so that a group would only repeat the work of a posting, or if the postings can sort the rows.
     fn choose_key(
         &self,
         builder: &SegmentBuilder,
@@ -178,8 +177,11 @@ impl GroupPlan {
         context_rows: usize,
         conditions: &mut RowConditions,
     ) -> Option<Estimate> {
-        let differ_in_one_bound =
-            rows.len() > ZONE_ROWS && self.differ_in_one_bound(builder, grouped, rows, conditions);
+        // A form with checkboxes and one bound has many such signatures, which are much cheaper together.
+        let is_majority = rows.len() >= MIN_CONTEXT_ROWS && 2 * rows.len() > context_rows;
+        if is_majority && self.differ_in_one_bound(builder, grouped, rows, conditions) {
+            return None;
+        }
         let mut estimate = Estimate { key_test: None, alone: 0.0, grouped: GroupCost { own: 0.0, shared: 0.0 } };
         for (position, row) in sample(rows, ESTIMATED_ROWS).enumerate() {
             self.resolve(builder, grouped, row, conditions);
@@ -196,7 +198,7 @@ impl GroupPlan {
                 estimate.key_test = key.map(|key| conditions.literals(key)[0].test);
             }
             let cost = costs.grouped(grouped.key.and_then(|key| conditions.clause(key)), context_rows);
-            estimate.alone += costs.alone(rows.len(), differ_in_one_bound);
+            estimate.alone += costs.alone(rows.len());
             estimate.grouped.own += cost.own;
             estimate.grouped.shared += cost.shared;
             grouped.is_exact &= conditions.is_exact;
@@ -204,7 +206,8 @@ impl GroupPlan {
         Some(estimate)
     }
 
-    /// Whether the sampled rows of a signature are equal apart from the constant of one order comparison.
+    /// Whether the sampled rows of a signature are equal apart from the constant of one order comparison. Postings find
+    /// the passing rows by a binary search then, whereas a group would scan all of them.
     fn differ_in_one_bound(
         &self,
         builder: &SegmentBuilder,
