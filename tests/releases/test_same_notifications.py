@@ -103,3 +103,12 @@ def test_notifications_and_their_order_are_those_of_the_release(population, tmp_
             assert without_totals(in_former_layout) == without_totals(expected), seed
         count += sum(len(outcome[0]) for outcome in expected if isinstance(outcome, tuple))
     assert count > 10 * len(SEEDS)
+
+
+@pytest.mark.filterwarnings("ignore")
+def test_totals_have_the_same_order_in_every_run():
+    """These scenarios remove totals that have several keys, and later have totals that are due at one moment."""
+    for seed in (10, 236):
+        script = SCRIPTS["forms"](seed)
+        first = replaying.play(*script)
+        assert all(replaying.play(*script) == first for _ in range(20)), seed

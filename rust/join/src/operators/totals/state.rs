@@ -137,7 +137,8 @@ impl TotalState {
             // The ids in the key may have been reused for a total on another stream.
             let found = Groupings::find(population, &group.grouping.key);
             let Some(grouping) = found.filter(|found| found.stream_set == group.grouping.stream_set) else {
-                let series_ids: Vec<SeriesId> = group.series.iter().copied().collect();
+                let mut series_ids: Vec<SeriesId> = group.series.iter().copied().collect();
+                series_ids.sort_unstable();
                 series_ids.into_iter().for_each(|id| self.remove_series(id, timers));
                 continue;
             };
@@ -145,7 +146,9 @@ impl TotalState {
             let (before, now) = (&former.thresholds, &grouping.thresholds);
             let is_endless = now.longest_window() == i64::MAX;
             if now.longest_window() < before.longest_window() || (is_endless && now.since() > before.since()) {
-                let series_ids: Vec<SeriesId> = group.series.iter().copied().collect();
+                let mut series_ids: Vec<SeriesId> = group.series.iter().copied().collect();
+                // The table has a random order, which would decide the ids of later series and the order of their results.
+                series_ids.sort_unstable();
                 series_ids.into_iter().for_each(|id| self.trim_after(id, i64::MIN));
             }
         }
