@@ -1,7 +1,7 @@
 //! Lists who gets which result, and sorts that list into the order of notifications.
 //!
 //! The order is that of the subscription ids, and for one subscription that of the documents and nodes. One result may
-//! have thousands of recipients, so recipients and results are each ranked once, and the list is sorted by those ranks.
+//! have thousands of recipients, so recipients and results are each ranked once, and the list is sorted by rank.
 
 use crate::plan::budget::{Budget, Payer};
 use crate::plan::parts::QueryId;
@@ -111,7 +111,7 @@ fn order_of_results(results: &[QueryResult]) -> Vec<u32> {
 
 /// Returns the positions of the texts in ascending order.
 ///
-/// Texts are sorted by a number made of their first bytes. Those that begin alike are then sorted by their next bytes, so
+/// Texts are sorted by a number made of their first bytes. Texts that begin alike are then sorted by their next bytes, so
 /// a long common prefix is read once for each text, and not in each comparison.
 fn order_of_texts(texts: &[&[u8]]) -> Vec<u32> {
     let mut keyed = Vec::from_iter((0..texts.len() as u32).map(|position| (0, position)));

@@ -23,7 +23,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The contents that several subscriptions share, each with the subscription for which it was made. The key is the first
-/// of those subscriptions, the address of the result, and whether the content has XML.
+/// of the sharing subscriptions, the address of the result, and whether the content has XML.
 pub(super) type SharedContents =
     HashMap<(SubscriptionId, *const QueryResult, bool), (Arc<NotificationContent>, SubscriptionId), FixedState>;
 

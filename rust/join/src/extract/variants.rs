@@ -99,7 +99,7 @@ impl<'s> TestSearch<'s> {
     }
 
     /// Returns the measures of each optional test of a pattern node. A costly test comes after the others, and rejects
-    /// the nodes at which those rule out all of its blocks. `above` gives the measures of the ancestors' optional tests.
+    /// the nodes at which the other tests rule out all of its blocks. `above` gives the measures of the ancestors.
     pub(super) fn measures_of_optional_tests(
         &mut self,
         pattern_node: &PatternNode,
@@ -158,7 +158,8 @@ impl<'s> TestSearch<'s> {
         self.unsearched.iter().filter(is_in_doubt).map(with_measure).collect()
     }
 
-    /// The variants that have exceeded the budget, apart from those whose guards have failed wherever that happened.
+    /// Lists the variants that have exceeded the budget. A costly variant is left out if none of its blocks has passed
+    /// its guards.
     pub(super) fn undecided_variants(&self) -> impl Iterator<Item = VariantId> {
         self.unsearched.iter().copied().filter(|id| self.needed_failures.get(id) != Some(&false))
     }
@@ -356,7 +357,7 @@ impl<'s> TestSearch<'s> {
     }
 }
 
-/// The measures of the node at one position, given those of its ancestors, and those of each operand for all nodes.
+/// Combines the ancestors' measures `above` with the measure that each test in `by_test` has for the node `at`.
 fn measures_at(above: &Measures, operands: &[OperandId], by_test: &[Vec<Option<Measure>>], at: usize) -> Measures {
     let mut measures = above.clone();
     for (operand, of_test) in operands.iter().zip(by_test) {

@@ -104,7 +104,8 @@ impl RootText {
 }
 
 impl Witness<'_> {
-    /// Returns the measures as those of a right side. If a variable binds several nodes, their measures are united.
+    /// Returns the measures of the witness, under the dimensions of a right side. If a variable binds several nodes,
+    /// their measures are united.
     pub(super) fn measures(&self, parts: &Parts) -> Measures {
         let by_operand = self.values.chunk_by(|a, b| a.operand == b.operand);
         let measured = by_operand.filter(|values| parts.operands[values[0].operand].reading.measure_number().is_some());

@@ -63,7 +63,7 @@ pub(crate) enum ResultTemplate {
     },
 }
 
-/// A hash that is equal for those subscriptions of one query whose notifications have the same XML.
+/// A hash of how a subscription builds its XML. Subscriptions with the same query and class share that XML.
 pub(crate) type ResultClass = u128;
 
 /// How the blocks of a subscription are shared. This depends on earlier registrations, so saved states record it.

@@ -1,6 +1,6 @@
 //! Finds an `except` that is meant to remove nodes from inside the items on its left, as in `/* except //name`.
 //!
-//! The operator compares whole items, so those nodes stay in the result. This lint reads the syntax tree, because cells
+//! The operator compares whole items, so the inner nodes stay in the result. This lint reads the syntax tree, because cells
 //! do not say whether a variable holds one node: `$all except $all/*` is correct if `$all` holds nested elements.
 
 use crate::ir::cells::ExprId;
@@ -8,7 +8,7 @@ use crate::ir::display::Printer;
 use crate::syntax::xquery::ast::{Axis, Clause, Expr, NodeTest, SetOp, Slot, Step};
 use std::collections::BTreeMap;
 
-/// Returns the operands of the first `except` whose right side has a path that cannot remove what it names.
+/// Returns the operands of the first `except` whose right side selects nodes that the operator cannot remove.
 pub(super) fn find_ineffective(query: &Expr) -> Option<[&Expr; 2]> {
     Finder::default().find(query, Selection::single(Origin::Document, Kind::Unknown))
 }
@@ -32,7 +32,7 @@ enum Origin {
     Focus(*const Expr),
 }
 
-/// What the last node test of a path says about its nodes.
+/// The kind of node that the last node test of a path selects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind<'e> {
     /// Elements, with their local name if the test has one.
@@ -42,7 +42,7 @@ enum Kind<'e> {
     Unknown,
 }
 
-/// What is known about the nodes of a path that leads only downwards.
+/// The origin, depth and kind of the nodes that a downward path selects.
 #[derive(Clone, Copy)]
 struct Selection<'e> {
     origin: Origin,
@@ -100,10 +100,10 @@ impl<'e> Selection<'e> {
     }
 }
 
-/// Walks a query, and records what its variables select.
+/// Walks a query, and records the selection of each variable.
 #[derive(Default)]
 struct Finder<'e> {
-    /// The variables of FLWOR expressions. Those of quantifiers and of joins are missing, and hold one item.
+    /// The variables of FLWOR expressions. The variables of quantifiers and joins are not listed, and hold one item.
     variables: BTreeMap<Slot, Option<Selection<'e>>>,
 }
 

@@ -234,7 +234,7 @@ impl PathCollector {
     }
 
     /// Analyses the second argument of `sx:without`. Its nodes matter only inside the copied subtrees, which are kept
-    /// anyway, so a path needs only what its predicates and its steps to other places read.
+    /// anyway, so a path needs only the nodes that its predicates and its steps to other places read.
     fn analyze_removed(&mut self, removed: &Expr, focus: &PathSet) -> Analysis<()> {
         match removed {
             Expr::Path(path) => self.analyze_path(path, 0, focus).map(drop),

@@ -144,7 +144,7 @@ fn read_others(file: &IndexFile) -> Read<(Entries, Vec<u8>)> {
     }
 }
 
-/// An earlier level of sharing must reproduce the placements of an earlier release, so it ignores the saved ones.
+/// An earlier level of sharing must reproduce the placements of an earlier release, so it ignores the saved placements.
 fn read_placements(file: &IndexFile, sharing: sardonyx_join::Sharing) -> Read<IndexPlacements> {
     if sharing != sardonyx_join::Sharing::Conditions || Legacy::new(file.format(), file.bytes()).is_some() {
         return Ok(IndexPlacements::default());

@@ -104,7 +104,7 @@ impl Cost {
     }
 }
 
-/// Whether an expression only tests paths of parent, child and attribute steps, or compares those with constants.
+/// Whether an expression only tests paths of parent, child and attribute steps, or compares such paths with constants.
 fn compares_fields(condition: Query<'_>, costs: &[Cost], id: ExprId) -> bool {
     let holds = |operand| compares_fields(condition, costs, operand);
     let is_constant = |operand| condition.facts(operand).is_closed() && costs[operand as usize] == Cost::Local;

@@ -16,8 +16,8 @@ use crate::plan::query::QueryKey;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// For each costly test, cheapest first, the blocks that use it. Their bounds are those of the optional tests on the
-/// same pattern node and on its ancestors.
+/// For each costly test, cheapest first, the blocks that use it. A block has bounds only for the optional tests on
+/// the same pattern node and on its ancestors.
 pub(crate) type GuardedTests = BTreeMap<(Cost, OperandId), BoundIndex<QueryId>>;
 
 /// The blocks that read one source, with one entry for each side of a query. Each index is built when a document first

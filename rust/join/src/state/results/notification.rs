@@ -47,7 +47,7 @@ pub struct Notification {
     pub content: Arc<NotificationContent>,
 }
 
-/// What a notification says. The recipients of a result share one content if their queries ask for the same.
+/// The documents, time, key and XML of a notification. Recipients of a result share one content if all these are equal.
 #[derive(Clone, Debug)]
 pub struct NotificationContent {
     /// The ids of the documents: one for each matched block or, for a total, those that caused the crossing.
