@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.settings import SourceSettings
+from sardonyx.service.contracts import SourceSettings
 from tests.releases.writers.feeds import STREAMS, pages
 from tests.support.feeds import Poller, serving, stored
 

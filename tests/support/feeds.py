@@ -13,7 +13,7 @@ from typing import Any
 from aiohttp import web
 
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.settings import SourceSettings
+from sardonyx.service.contracts import SourceSettings
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.records import StoredDocument
 from tests.service.clock import SimulatedClock

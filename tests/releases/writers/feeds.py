@@ -10,7 +10,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from sardonyx import Subscription
-from sardonyx.service import Service, ServiceSettings, sources
+from sardonyx.service import Service, ServiceSettings
 
 STREAMS = {
     "plain": "rss", "counter": "rss", "latin": "rss", "wave": "rss", "korean": "rss", "header": "rss",
@@ -56,6 +56,8 @@ def pages(entries, views):
 
 
 async def poll(folder, url, password):
+    from sardonyx.service import sources  # where the release has `run`
+
     streams = {
         name: {"profile": profile, "sources": [{"feed": f"{url.replace('//', f'//reader:{password}@')}/{name}"}]}
         for name, profile in STREAMS.items()

@@ -17,10 +17,14 @@ from pathlib import Path
 from typing import Any
 
 from sardonyx import Document, Subscription
-from sardonyx.routing.kafka import SiteSettings, clients, registrations, status
+from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.topics import create_topics
+from tests.releases.writers.modules import first_of
 from tests.support.kafka_admin import Administrator, until
 from tests.support.servers import kafka
+
+clients = first_of("kafka.clients", "routing.kafka.clients")
+registrations = first_of("routing.kafka.control.registrations", "routing.kafka.registrations")
 
 PREFIX = "fixture-"
 LINKS = [("paris", "london"), ("london", "oslo")]
@@ -95,6 +99,8 @@ def dump(admin: Administrator, topics: list[str], groups: list[str]) -> dict[str
 
 def _run(admin: Administrator, sites: dict[str, SiteSettings], folder: Path) -> None:
     """Turn 0 is routed everywhere, turn 1 waits in the link to london, and turn 2 in `documents`."""
+    from sardonyx.routing.kafka import status  # where the release has it
+
     paris, processes = sites["paris"], {}
 
     def stop(name: str) -> None:

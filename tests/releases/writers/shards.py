@@ -13,13 +13,17 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from sardonyx import Document, Subscription, __version__
-from sardonyx.routing.kafka import dispatcher, shard_status, status
-from sardonyx.routing.kafka.shard_worker import ShardWorker
 from sardonyx.routing.kafka.worker import Worker
 from tests.releases.writers.kafka import LINKS, dump
+from tests.releases.writers.modules import first_of
 from tests.routing.kafka_sites import Sites, knows_all, until
 from tests.routing.sharded_sites import running, set_shards
 from tests.support.servers import kafka
+
+dispatcher = first_of("routing.kafka.data.dispatcher", "routing.kafka.dispatcher")
+shard_status = first_of("routing.kafka.admin.shard_status", "routing.kafka.shard_status")
+status = first_of("routing.kafka.admin.status", "routing.kafka.status")
+ShardWorker = first_of("routing.kafka.data.shard_worker", "routing.kafka.shard_worker").ShardWorker
 
 PREFIXES = {"0.2.0": "sharded-", "0.3.0": "routed-", "0.4.0": "reported-"}
 """By version. Tests restore the sites under the same names, because the hashes of tables may depend on them."""

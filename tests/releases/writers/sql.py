@@ -22,7 +22,7 @@ from aiohttp import web
 
 from sardonyx import Document, Subscription
 from sardonyx.relational import Matcher, install, listen
-from sardonyx.service import Service, ServiceSettings, endpoints
+from sardonyx.service import Service, ServiceSettings
 from sardonyx.store import Delivery, Store
 
 SUBSCRIPTIONS = [
@@ -66,6 +66,8 @@ def _write_files(folder: Path, work: Path) -> list[str]:
 
 
 async def _deliver_one(url: str, work: Path) -> None:
+    from sardonyx.service import endpoints  # where the release has it
+
     async def accept(_request: web.BaseRequest) -> web.Response:
         return web.Response(status=204)
 

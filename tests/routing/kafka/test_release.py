@@ -8,7 +8,6 @@ import lzma
 import os
 import shutil
 import signal
-import warnings
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,8 @@ from sardonyx.routing.kafka.control.announcements import Announcements
 from sardonyx.routing.kafka.data.shard_worker import ShardWorker
 from sardonyx.routing.progress_reports import MATCHED, LinkReports, ProgressReport
 from tests.releases.archives import extract
+from tests.releases.writers import kafka as scenario
+from tests.releases.writers import prefilter, shards, site_deadlines
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.sharded_sites import running, set_shards
 from tests.service.process import serving
@@ -30,14 +31,8 @@ from tests.support.databases import sql
 from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka
 
-with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # they use the releases' module paths
-    from tests.releases.writers import kafka as scenario
-    from tests.releases.writers import prefilter, shards, site_deadlines
-
 FIXTURES = Path(__file__).parents[2] / "releases" / "fixtures"
 FIXTURE = FIXTURES / "f61aa92" / "kafka"
-
-pytestmark = pytest.mark.filterwarnings("ignore:sardonyx.routing.kafka.* is deprecated")  # the releases' programs
 
 
 def saved(sites: Sites) -> dict[str, Any]:
