@@ -83,12 +83,6 @@ def test_type_checkers_see_the_deferred_names():
     assert seen == sardonyx._DEFERRED
 
 
-def test_commands_are_attributes_of_their_package():
-    from sardonyx.cli import backup, match
-
-    assert (backup, match) == (main.commands["backup"], main.commands["match"])
-
-
 @pytest.mark.parametrize(("words", "completed"), [("ma", "match"), ("match --js", "--json"), ("index bu", "build")])
 def test_the_shell_completes_commands_and_options(words, completed):
     asked = {"COMP_WORDS": f"sardonyx {words}", "COMP_CWORD": str(len(words.split()))}

@@ -13,7 +13,7 @@ from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
 from sardonyx.service.connectors.apprise.channel import Channel
-from sardonyx.service.settings import ChannelSettings
+from sardonyx.service.contracts import ChannelSettings
 from tests.console.server import CAP
 from tests.service.channels.conftest import mailbox  # noqa: F401
 from tests.service.conftest import client_of, listening, make, soon
@@ -75,7 +75,7 @@ def test_from_a_cap_feed_to_a_mail(phone, mailbox, tmp_path):  # noqa: F811
             channels = {"mail": {"url": mailbox.url(), "confirm_all": True}}
             service = make(tmp_path, channels=channels, streams={"alerts": {"profile": "cap", "sources": [source]}})
             async with listening(service):
-                base = service.channels.base_url
+                base = service.stages.channels.base_url
                 await asyncio.to_thread(set_up, base, service.keys.sign_in_code())
                 site.put("/storm.xml", CAP.sample("storm.xml"))
                 site.put("/alerts.rss", rss(f"<item><title>Storm</title><link>{site.url}/storm.xml</link></item>"))

@@ -23,7 +23,7 @@ def test_the_settings_of_sources_can_be_read(tmp_path: Path) -> None:
     file = tmp_path / "service.yaml"
     file.write_text(manual.code(manual.read("guides/sources.md", "Sources: feeds and folders"), "yaml")[0])
     streams = ServiceSettings.read(file).streams
-    assert [source.seconds for stream in streams.values() for source in stream.sources] == [60, 300, 1]
+    assert [source.poll_seconds for stream in streams.values() for source in stream.sources] == [60, 300, 1]
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,8 @@ def test_a_tenant_may_take_the_steps_that_resume_a_subscription(tmp_path: Path) 
 
     async def run() -> None:
         async with listening(service := Service(ServiceSettings(data=tmp_path / "data"))):
-            await asyncio.to_thread(follow_commands, f"```sh\n{commands}```", service.channels.base_url, tmp_path)
+            url = service.stages.channels.base_url
+            await asyncio.to_thread(follow_commands, f"```sh\n{commands}```", url, tmp_path)
 
     asyncio.run(run())
 
@@ -131,7 +132,7 @@ def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(tmp_path):
             settings = yaml.safe_load(manual.code(page, "yaml")[0].replace("https://example.org", site.url))
             settings["streams"]["traffic"]["sources"][0]["every_seconds"] = 1
             async with listening(service := Service(ServiceSettings(data=tmp_path / "sardonyx-data", **settings))):
-                steps = manual.code(page, "sh")[0].replace("http://127.0.0.1:8484", service.channels.base_url)
+                steps = manual.code(page, "sh")[0].replace("http://127.0.0.1:8484", service.stages.channels.base_url)
                 await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path)
                 site.put("/situations.xml.gz", snapshot("Accident", "Roadworks", "sit:Accident"))
                 await soon(lambda: len(service.documents()) == 3)
@@ -154,7 +155,7 @@ def test_the_steps_of_the_feeds_page_mail_the_items_with_a_keyword(tmp_path, mon
             settings["streams"]["news"]["sources"][0]["every_seconds"] = 1
             service = Service(ServiceSettings(data=tmp_path / "sardonyx-data", **settings))
             async with listening(service):
-                steps = manual.code(page, "sh")[0].replace("http://127.0.0.1:8484", service.channels.base_url)
+                steps = manual.code(page, "sh")[0].replace("http://127.0.0.1:8484", service.stages.channels.base_url)
                 said = await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path, text=True)
                 assert '"status":250' in said
                 site.put("/news.xml", rss(item("1", "PYTHON is out"), item("2", "Pythons sleep")))

@@ -39,7 +39,6 @@ def test_all_is_truthful_and_small() -> None:
     assert public == set()
 
 
-@pytest.mark.filterwarnings("ignore:sardonyx.* is deprecated:DeprecationWarning")
 @pytest.mark.parametrize("name", modules())
 def test_each_module_s_all_is_truthful(name: str) -> None:
     module = importlib.import_module(name)

@@ -12,7 +12,7 @@ from sardonyx import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.relational import install
 from sardonyx.service.accounts import endpoints
-from sardonyx.service.settings import SourceSettings
+from sardonyx.service.contracts import SourceSettings
 from sardonyx.store import Delivery
 from sardonyx.store.service.maintenance import batches
 from tests.service.clock import SimulatedClock

@@ -107,7 +107,7 @@ def test_an_acknowledged_change_applies_to_the_next_insert(database: str, tmp_pa
         blocking.execute(inserting, ("new names", b"<c/>"))
         (warning,) = service.register(Subscription("late", "/a/b")).warnings
         assert "not matched with this change yet" in warning
-    service.population.follow()
+    service.stages.publishing.population.follow()
     assert notified("4") == ["late", "many"]
     asyncio.run(service.close())
 

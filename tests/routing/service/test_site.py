@@ -110,7 +110,7 @@ def test_documents_leave_once_and_received_ones_never(
         patched.setattr(Outbox, "advance", crash)
         client.put("/v1/streams/shop/documents/first", content="<a/>").raise_for_status()
         until(lambda: any("between the commits" in (each.error or "") for each in service.sources()), "the crash")
-        until(lambda: len(service.disconnected) == 1, "the offsets in matched")
+        until(lambda: len(service.stages.supervisor.disconnected) == 1, "the offsets in matched")
 
     service = make(tmp_path, site=file)
     admin.send(topic("matched"), [("first", "<a/>"), ("remote", "<a/>")], headers={"stream": "shop"})
@@ -159,7 +159,7 @@ def test_a_returned_document_that_has_expired_is_not_published_again(tmp_path: P
     router.broker.register("all", "/a")
     with client_of(service) as client:
         client.put("/v1/streams/shop/documents/own", content="<a/>").raise_for_status()
-        until(lambda: service.exported_up_to and not service.disconnected, "the export")
+        until(lambda: service.stages.exported_up_to and not service.stages.supervisor.disconnected, "the export")
         assert client.portal is not None
         client.portal.call(service.tidy)
         assert service.documents() == []
@@ -222,7 +222,7 @@ def test_events_need_sites_that_take_no_key_for_an_id(tmp_path, cluster):
         make_service(tmp_path, site=file, streams=streams)
     file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"key_is_id": False}))
     with client_of(service := make_service(tmp_path, site=file, streams=streams)):
-        until(lambda: service.sources() and not service.disconnected, "the connection")
+        until(lambda: service.sources() and not service.stages.supervisor.disconnected, "the connection")
         for second in "12":  # from another site, which takes keys for ids
             headers = {"document-id": "door-1", "stream": "doors", "timestamp": f"2026-05-04T10:00:0{second}Z"}
             sites.admin.send(sites.settings["a"].topic("matched"), [("door-1", "<open/>")], headers=headers)

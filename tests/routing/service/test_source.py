@@ -131,7 +131,7 @@ def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
     with ExitStack() as opened:
         opened.enter_context(line.open())
         with reading(tmp_path, settings, topic=topic) as (service, _):
-            group = f"sardonyx-service-{service.identity}-shop"
+            group = f"sardonyx-service-{service.stages.identity}-shop"
             until(lambda: f"there is no topic {topic}" in error_of(service), "the missing topic")
 
             async def full(*_given: object) -> None:

@@ -33,7 +33,7 @@ def test_head_has_the_headers_of_get(tmp_path: Path) -> None:
                     assert (head.status, await head.read()) == (get.status, b"")
                     assert (head.content_type, head.content_length) == (get.content_type, get.content_length)
             await client.head("/v1/events")
-            await soon(lambda: service.open_streams == 0)
+            await soon(lambda: service.stages.open_streams == 0)
             link = f"/sign-in?code={service.keys.sign_in_code()}"
             assert not (await client.head(link)).cookies
             assert (await client.get(link, allow_redirects=False)).cookies

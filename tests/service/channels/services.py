@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sardonyx.service.connectors.apprise.channel import Channel
-from sardonyx.service.settings import ChannelSettings
+from sardonyx.service.contracts import ChannelSettings
 
 DISCORD = f"discord://{'1' * 18}/{'a' * 64}"
 TELEGRAM = "tgram://123456789:abcdefg_hijklmnop/100"

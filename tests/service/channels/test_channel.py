@@ -141,7 +141,7 @@ def test_a_server_that_never_responds_does_not_keep_the_process_alive():
     program = """if True:
         import asyncio, sys
         from sardonyx.service.connectors.apprise.channel import Channel
-        from sardonyx.service.settings import ChannelSettings
+        from sardonyx.service.contracts import ChannelSettings
         channel = Channel("c", ChannelSettings(url=sys.argv[1], timeout_seconds=0.1))
         print(asyncio.run(channel.send(None, "Title", "Text", {})).text)
     """

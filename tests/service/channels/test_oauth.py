@@ -18,7 +18,8 @@ from aiosmtpd.smtp import AuthResult
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import Channel
-from sardonyx.service.settings import ChannelSettings, ServiceSettings
+from sardonyx.service.contracts import ChannelSettings
+from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.service import channels
 from tests.service.channels.alerts import until
 from tests.service.tenants.conftest import site  # noqa: F401

@@ -11,7 +11,7 @@ import pytest
 
 from sardonyx.service.connectors.apprise.channel import Channel
 from sardonyx.service.connectors.apprise.messages import Item, compose
-from sardonyx.service.settings import ChannelSettings
+from sardonyx.service.contracts import ChannelSettings
 from tests.service.channels.services import DISCORD, SERVICES, SLACK, utf8
 
 SENTENCES = {

@@ -14,7 +14,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.connectors import folder as folders
-from sardonyx.service.settings import SourceSettings
+from sardonyx.service.contracts import SourceSettings
 from tests.support.containers import DTD, DUMP_IDS, DUMPS, FILE_IDS, FILES, SHIP, tarred, zipped
 from tests.support.feeds import folder_poller
 

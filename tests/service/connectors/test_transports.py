@@ -19,7 +19,6 @@ from sardonyx.service.accounts import endpoints
 from sardonyx.service.contracts import registry
 from sardonyx.service.contracts.transports import ChannelSettings, Outcome, Transport
 from sardonyx.service.delivery import health
-from sardonyx.service.settings import ChannelSettings as ReleasedSettings
 from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import client_of, make, soon
@@ -252,17 +251,13 @@ def test_wrong_settings_are_refused_without_their_values(channel, said):
     assert "s3cret" not in str(caught.value)
 
 
-def test_channels_keep_the_attributes_that_they_had_as_one_class():
-    mail = ReleasedSettings(url="mailto://u:s3cret@host", kafka=None, concurrency=2)
+def test_the_settings_of_channels_hide_secrets_and_can_be_copied():
+    mail = ChannelSettings(url="mailto://u:s3cret@host", concurrency=2)
     bus = {"kafka": "main", "topic": "t", "tenants": ["acme"]}
     settings = ServiceSettings(kafka={"main": {"bootstrap.servers": ""}}, channels={"mail": mail, "bus": bus})
-    assert [
-        (each.url, each.kafka, each.topic, each.tenants, each.concurrency) for each in settings.channels.values()
-    ] == [
-        ("mailto://u:s3cret@host", None, None, None, 2),
-        ("", "main", "t", ("acme",), 8),
-    ]
-    assert all(isinstance(each, ReleasedSettings) for each in settings.channels.values())
+    mail, bus = settings.channels.values()
+    assert (mail.url, mail.tenants, mail.concurrency) == ("mailto://u:s3cret@host", None, 2)
+    assert (bus.kafka, bus.topic, bus.tenants) == ("main", "t", ("acme",))
     assert "s3cret" not in repr(settings)
     assert ServiceSettings(**settings.model_dump()) == pickle.loads(pickle.dumps(settings)) == settings
 

@@ -60,7 +60,9 @@ def test_a_notice_during_an_outage_fires_nothing_and_makes_nothing_late(rig):
     rig.publish(order(1))
     depot.is_up, depot.waiting = False, [ship(1, 30)]
     poll()
-    rig.run(rig.service.notices.about_endpoint("endpoint-failing", "hook", rig.clock.now(), "no answer"))
+    rig.run(
+        rig.service.stages.publishing.notices.about_endpoint("endpoint-failing", "hook", rig.clock.now(), "no answer")
+    )
     assert len(rig.service.documents(stream="notices")) == 1
     depot.is_up = True
     poll()

@@ -40,7 +40,7 @@ def test_the_steps_lead_from_an_mqtt_stream_to_a_webhook(blocks, mosquitto, tmp_
 
     async def run():
         async with receiving() as webhook, listening(service := Service(settings)):
-            steps = blocks("sh")[0].replace("http://127.0.0.1:8484", service.channels.base_url)
+            steps = blocks("sh")[0].replace("http://127.0.0.1:8484", service.stages.channels.base_url)
             steps = steps.replace("https://example.org/storms", webhook.url)
             await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path)
             await connected(service)

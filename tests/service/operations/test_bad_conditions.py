@@ -260,7 +260,7 @@ def test_streams_leave_room_for_others(tmp_path: Path, monkeypatch: pytest.Monke
                 async with client.get("/v1/events") as other:
                     assert other.status == 429
             async with asyncio.timeout(60):
-                while service.open_streams:
+                while service.stages.open_streams:
                     await asyncio.sleep(0.01)
             async with client.get("/v1/events") as stream:
                 assert stream.status == 200

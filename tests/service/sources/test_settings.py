@@ -1,4 +1,4 @@
-"""The key that names a connector selects its settings, and programs for the one former class keep working."""
+"""The key that names a connector selects its settings."""
 
 import copy
 import pickle
@@ -9,14 +9,9 @@ import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.service import ServiceSettings
-from sardonyx.service.contracts import registry
-from sardonyx.service.settings import ChannelSettings, SourceSettings
+from sardonyx.service.contracts import SourceSettings, registry
 
 CLUSTERS = {"main": {"bootstrap.servers": ""}}
-RELEASED_DEFAULTS = {
-    "feed": None, "folder": None, "kafka": None, "topic": None, "group": None, "record": None, "every_seconds": None,
-    "repair": True, "ignore_counters": True, "headers": {}, "proxy": None, "ca_file": None,
-}  # fmt: skip
 
 
 def settings_with(source):
@@ -28,10 +23,10 @@ def settings_with(source):
     [
         ({"feed": "https://me:s3cret@example.org/a", "headers": {"Key": "s3cret"}}, "https://example.org/a", 60),
         ({"folder": Path("/in"), "record": "a", "every_seconds": 5}, "/in", 5),
-        ({"kafka": "main", "topic": "t", "group": "g"}, "kafka:main/t", 1),
+        ({"kafka": "main", "topic": "t", "group": "g"}, "kafka:main/t", None),
     ],
 )
-def test_every_way_to_make_settings_gives_the_released_attributes(given, name, seconds):
+def test_every_way_to_make_settings_gives_the_same(given, name, seconds):
     source = SourceSettings(**given)
     settings = settings_with(given)
     others = [
@@ -39,47 +34,16 @@ def test_every_way_to_make_settings_gives_the_released_attributes(given, name, s
         *settings_with(source).streams["s"].sources,
         *ServiceSettings(**settings.model_dump()).streams["s"].sources,
         *ServiceSettings.model_validate_json(settings.model_dump_json()).streams["s"].sources,
-        SourceSettings(**RELEASED_DEFAULTS | given),
         SourceSettings.model_validate(given),
         pickle.loads(pickle.dumps(source)),
         copy.deepcopy(source),
     ]
     assert {source, *others} == {source}
     assert isinstance(source, SourceSettings)
-    assert (source.connector, source.name, source.seconds) == (next(iter(given)), name, seconds)
-    assert {key: getattr(source, key) for key in RELEASED_DEFAULTS} == RELEASED_DEFAULTS | given
+    assert (source.connector, source.name, source.poll_seconds) == (next(iter(given)), name, seconds)
+    assert {key: getattr(source, key) for key in given} == given
     assert "s3cret" not in repr(settings)
     assert not hasattr(source, "fed")
-
-
-def test_a_folder_still_ignores_the_switches_of_feeds():
-    given = {"folder": "/in", "repair": False, "ignore_counters": False, "topic": ""}
-    assert SourceSettings(**given).name == settings_with(given).streams["s"].sources[0].name == "/in"
-
-
-def test_the_released_class_of_sources_has_all_fields_and_can_be_copied_and_subclassed():
-    class Mine(SourceSettings, frozen=True):
-        team: str = "news"
-        every_seconds: float | None = 5
-
-    given = {"feed": "https://example.org/a"}
-    assert list(SourceSettings.model_fields) == list(RELEASED_DEFAULTS)
-    assert settings_with(given).model_dump()["streams"]["s"]["sources"] == (RELEASED_DEFAULTS | given,)
-    assert SourceSettings(**given).model_copy(update={"feed": None, "folder": Path("/in")}).name == "/in"
-    (mine,) = settings_with(Mine(**given)).streams["s"].sources
-    assert (type(mine), mine.team, mine.name, mine.seconds) == (Mine, "news", given["feed"], 5)
-
-
-def test_the_released_class_of_channels_has_all_fields_and_can_be_subclassed():
-    class Mine(ChannelSettings, frozen=True):
-        team: str = "news"
-
-    topic = ChannelSettings(url="", kafka="main", topic="t")
-    channels = {"dumped": topic.model_dump(), "topic": topic, "mine": Mine(url=" json://example.org ")}
-    found = ServiceSettings(kafka=CLUSTERS, channels=channels).channels
-    assert (found["dumped"], found["topic"].connector) == (topic, "kafka")
-    assert (topic.model_dump()["url"], topic.model_dump()["concurrency"]) == ("", 8)
-    assert (found["mine"].team, found["mine"].expanded_url()) == ("news", "json://example.org")
 
 
 @pytest.mark.parametrize(
@@ -96,6 +60,7 @@ def test_the_released_class_of_channels_has_all_fields_and_can_be_subclassed():
             "source /in: evry is not .* only record, .* ignore_formatting, .* and every_seconds go with folder$",
         ),
         ({"folder": "/in", "proxy": "http://a:s3cret@b"}, "settings such as proxy need feed"),
+        ({"folder": "/in", "ignore_counters": False}, "settings such as ignore_counters need feed"),
     ],
 )
 def test_mistakes_are_named_without_their_values(source, said):

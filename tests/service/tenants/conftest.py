@@ -91,7 +91,11 @@ class Site:
 
     def settle(self):
         """Do now what the service does every few seconds."""
-        for work in (self.service.match_waiting, self.service.notices.report_suspensions, self.service.write_batches):
+        for work in (
+            self.service.match_waiting,
+            self.service.stages.publishing.notices.report_suspensions,
+            self.service.write_batches,
+        ):
             self.client.portal.call(work)
 
 

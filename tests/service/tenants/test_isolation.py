@@ -143,7 +143,7 @@ def test_joins_continue_after_a_restart_and_a_change_of_quotas(site, ending, mon
     site.tenant("a", join_state_bytes=10**6)
     operator.publish("shop", "o2", "<order><sku>2</sku></order>")
     if ending == "crash":
-        monkeypatch.setattr(site.service.tenant_joins, "unsaved", list)
+        monkeypatch.setattr(site.service.stages.joins._tenant_joins, "unsaved", list)
     operator = site.start()
     for n in range(3):
         operator.publish("shop", f"s{n}", f"<ship><sku>{n}</sku></ship>")
@@ -158,7 +158,7 @@ def test_a_script_that_changes_a_join_loses_nothing_of_the_running_service(site,
     monkeypatch.setattr(
         site.service.stages.joins, "_follow_tenants", lambda *_: None
     )  # it crashes before it sees the change
-    monkeypatch.setattr(site.service.tenant_joins, "unsaved", list)
+    monkeypatch.setattr(site.service.stages.joins._tenant_joins, "unsaved", list)
     script = make(site.folder, store=site.store)
     operator.publish("shop", "o", "<order><sku>1</sku></order>")
     script.account("a").register(Subscription("second", JOIN, "xscl"))
@@ -177,7 +177,7 @@ def test_a_tenants_notice_makes_no_document_late_for_the_operator(site, monkeypa
     for seconds, kind in ((30, "order"), (20, "ship")):
         when = f"{datetime.now(UTC) - timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%SZ}"
         operator.publish("shop", f"{kind}?timestamp={when}", f"<{kind}><sku>1</sku></{kind}>")
-        monkeypatch.setattr(site.service.joins, "save", lambda: None)  # as in a crash
+        monkeypatch.setattr(site.service.stages.joins._operator_joins, "save", lambda: None)  # as in a crash
         operator = site.start()
     assert operator.told("j") == ["ship"]
 

@@ -41,7 +41,7 @@ def test_replayed_documents_of_different_streams_may_have_one_id(site, monkeypat
         tenant.subscribe("j", JOIN.format("@c"), language="xscl", stream=stream)
     for stream in tenants:
         operator.publish(stream, "o", f"<order c='1'><sku>{stream}</sku></order>")
-    monkeypatch.setattr(site.service.tenant_joins, "unsaved", list)  # as in a crash
+    monkeypatch.setattr(site.service.stages.joins._tenant_joins, "unsaved", list)  # as in a crash
     operator = site.start()
     for stream, tenant in tenants.items():
         operator.publish(stream, "s", f"<ship c='1'><sku>{stream}</sku></ship>")

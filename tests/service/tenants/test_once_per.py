@@ -309,7 +309,7 @@ def test_repeats_are_no_silence(site):
     user.publish("shop", "2", keyed())
     assert silent(site.service.store, datetime.now(UTC), learnt=False) == []
     (silence,) = silent(site.service.store, datetime.now(UTC) + timedelta(days=1), learnt=False)
-    site.client.portal.call(site.service.notices.about_silence, silence)
+    site.client.portal.call(site.service.stages.publishing.notices.about_silence, silence)
     assert len(user.told("s")) == 2
 
 

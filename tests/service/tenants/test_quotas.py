@@ -220,7 +220,7 @@ def test_a_withheld_subscription_is_in_the_saved_index_until_it_is_suspended(sit
     site.start()
     a = site.tenant("a")
     a.subscribe("s", "/a")
-    index = site.service.population.index
+    index = site.service.stages.publishing.population.index
     index.withhold(["@a:s"])
     assert "@a:s" not in index.broker
     assert "@a:s" in Broker.load(index.save())
