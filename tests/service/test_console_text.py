@@ -5,10 +5,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sardonyx import Broker, Subscription
+from sardonyx.inputs.encoding import as_text
 from sardonyx.profiles import Profile
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
-from sardonyx.service.console.source_text import Mark, as_text, lines
+from sardonyx.service.console.source_text import Mark, lines
 
 CAP = Profile.load("cap")
 STORM = as_text(CAP.sample("storm.xml"))

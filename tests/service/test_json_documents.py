@@ -12,10 +12,11 @@ from datetime import timedelta
 import pytest
 
 from sardonyx import Document, Subscription
+from sardonyx.inputs.encoding import as_text
 from sardonyx.service.accounts import endpoints, tenants
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.console.conditions import conditions_of
-from sardonyx.service.console.source_text import as_text, lines
+from sardonyx.service.console.source_text import lines
 from sardonyx.store import Delivery
 from sardonyx.store.scope import Tenant
 from tests.service.conftest import client_of, make, soon

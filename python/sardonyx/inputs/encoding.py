@@ -1,9 +1,11 @@
-"""The one reader of XML declarations, and documents that are text as bytes."""
+"""The one reader of XML declarations, and the conversions between the text and the bytes of a document."""
 
 from __future__ import annotations
 
 import re
 from typing import NamedTuple
+
+from sardonyx._core import is_json
 
 __all__ = [
     "BEFORE_DECLARATION",
@@ -11,6 +13,7 @@ __all__ = [
     "XML_START",
     "DeclaredEncoding",
     "as_bytes",
+    "as_text",
     "declared_encoding",
     "without_declaration",
     "without_encodings",
@@ -89,3 +92,21 @@ def as_bytes(payload: bytes | str | None) -> bytes:
             payload = payload[: declared.start] + payload[declared.end :]
         return payload.encode("utf-8", "surrogatepass")
     return payload or b""
+
+
+def as_text(payload: bytes) -> str:
+    """The text of a payload. What is no text in its encoding is shown as �.
+
+    >>> as_text("<?xml version='1.0' encoding='iso-8859-1'?><é/>".encode("latin-1"))[-4:]
+    '<é/>'
+    """
+    declared = declared_encoding(payload[:1000].lstrip())
+    name = "utf-8-sig" if declared is None else declared.label
+    if payload[:2] in (b"\xff\xfe", b"\xfe\xff"):
+        name = "utf-16"
+    elif b"\0" in payload[:2] and is_json(payload):
+        name = "utf-16-le" if payload[0] else "utf-16-be"
+    try:
+        return payload.decode(name, "replace")
+    except (LookupError, UnicodeError):  # Python knows some that replace nothing, such as idna
+        return payload.decode("utf-8", "replace")

@@ -21,10 +21,14 @@ from sardonyx.service.console.faults import RECENT, faults_of
 from sardonyx.service.console.rendering import Pages, route_class
 from sardonyx.service.console.states import State, alert_state, delivery_state, endpoints_named
 from sardonyx.service.console.summary import streams
-from sardonyx.service.rules.alerts import alert_of
-from sardonyx.service.rules.queries import rule_of
-from sardonyx.service.rules.safeguards import first_of, mismatch, seconds_of
-from sardonyx.service.rules.unanswered import all_unanswered
+from sardonyx.service.rules import (
+    alert_of,
+    all_unanswered,
+    first_alert_of,
+    rule_of,
+    second_alert_mismatch,
+    second_alerts_of,
+)
 from sardonyx.service.service import Service
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES
@@ -73,7 +77,7 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis) -
             is_stopped=is_stopped,
             is_held=is_held,
         )
-        if state.tone != "bad" and (difference := mismatch(account, known)):
+        if state.tone != "bad" and (difference := second_alert_mismatch(account, known)):
             state = State("warn", "differs from its first alert", difference)
         elif state.tone == "good" and _has_skipped(account, name, max(since, known.changed_at)):
             state = State("warn", "documents left out", "It could not read some documents. Health names them.")
@@ -83,7 +87,7 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis) -
 
 def _with_first_alerts(account: Account, found: list[StoredSubscription]) -> list[StoredSubscription]:
     """The results of a search, with each second alert replaced by the alert on whose page it is."""
-    alerts = (first_of(account, known) or known for known in found)
+    alerts = (first_alert_of(account, known) or known for known in found)
     return list({known.number: known for known in alerts}.values())
 
 
@@ -92,7 +96,7 @@ def _with_second_alerts(account: Account, rows: list[Row], axis: TimeAxis) -> li
     shown = []
     for row in rows:
         join = row.known.subscription
-        seconds = seconds_of(account, join.subscription_id) if join.language == "xscl" else []
+        seconds = second_alerts_of(account, join.subscription_id) if join.language == "xscl" else []
         states = (second.state for second in (rows_of(account, seconds, axis) if seconds else ()))
         problem = next((state for state in states if state.tone in ("warn", "bad")), None)
         is_hidden = problem is not None and row.state.tone in ("good", "quiet")
@@ -158,7 +162,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         shown = (
             _with_first_alerts(account, shown)
             if is_search
-            else [known for known in shown if not first_of(account, known)]
+            else [known for known in shown if not first_alert_of(account, known)]
         )
         faults = [] if is_search or after else faults_of(account)[0]
         if not (shown or is_search or after or following):

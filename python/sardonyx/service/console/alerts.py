@@ -25,26 +25,36 @@ from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.console.hints import ignored_area, remarks, why_none
+from sardonyx.service.console.picker import Picker
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.console.rule_form import CHOICES, IncompleteError, RuleForm
-from sardonyx.service.console.rule_inputs import KINDS, RuleFields
+from sardonyx.service.console.source_text import lines
 from sardonyx.service.console.summary import streams
-from sardonyx.service.rules import alerts
-from sardonyx.service.rules.alerts import Alert, Target, alert_of
-from sardonyx.service.rules.coverage import Gap, gaps_of
-from sardonyx.service.rules.directions import (
+from sardonyx.service.rules import (
+    CHOICES,
+    KINDS,
+    Alert,
+    Gap,
+    IncompleteError,
+    Rule,
+    RuleFields,
+    RuleForm,
+    Target,
+    alert_of,
+    finished_rules,
+    gaps_of,
+    has_articles,
     make_separate_stream,
     opposite_rule,
+    read_words,
     require_one_direction,
+    rule_of,
+    save_alert,
+    second_alerts_of,
     separate_stream,
+    surprises,
+    update_second_alerts,
 )
-from sardonyx.service.rules.finished import finished_rules
-from sardonyx.service.rules.queries import rule_of
-from sardonyx.service.rules.rule import Rule
-from sardonyx.service.rules.safeguards import follow, seconds_of
-from sardonyx.service.rules.searches import Formats, read_words, surprises
-from sardonyx.service.rules.widening import widened
 from sardonyx.service.schedules import Schedule, time_zones
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Backtest, EndpointState, StoredSubscription
@@ -92,7 +102,7 @@ class Fields:
     replay: str = ""
     """Not empty if a new join is to start from the stored documents."""
     safeguard: str = ""
-    """Not empty to save the second alert of `rule_safeguards` too, where the form offers it."""
+    """Not empty to save the second alerts too, where the form offers them."""
     finished: str = ""
     """The title of the profile's rule from which the form started. Its choices are then folded away."""
     rule: RuleFields | None = None
@@ -160,13 +170,15 @@ def router(pages: Pages) -> APIRouter:
                 alert, target = await asyncio.to_thread(form.read, fields)
                 if fields.changes:
                     shown = await asyncio.to_thread(form.display_name, fields, alert)
-                    name = await alerts.save(account, alert, target, fields.changes, replaces=True, display_name=shown)
+                    name = await save_alert(account, alert, target, fields.changes, replaces=True, display_name=shown)
                 else:
                     if isinstance(alert, Rule):
                         await asyncio.to_thread(require_one_direction, account, alert)
                     words, replay = await asyncio.to_thread(form.words_of, alert, fields.finished), bool(fields.replay)
-                    name = await alerts.save(account, alert, target, fields.name, replay=replay, words=words)
-                await follow(account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes)
+                    name = await save_alert(account, alert, target, fields.name, replay=replay, words=words)
+                await update_second_alerts(
+                    account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes
+                )
         except SardonyxError as error:
             return await asyncio.to_thread(form.page, request, fields, error)
         return RedirectResponse(place("subscriptions", name), 303)
@@ -196,6 +208,15 @@ def _finished(account: Account, profile: str, title: str, stream: str) -> RuleFi
         if (candidate.name, rule.title) == (profile, title):
             return RuleFields.finished(account, candidate, rule, stream)
     raise HTTPException(404, f"the profile {profile!r} has no rule {title!r}")
+
+
+def _pickers(rule: RuleForm) -> dict[str, Picker]:
+    """By the prefix of a side, its document with the values that can be clicked."""
+    pickers = {}
+    for prefix, choices in rule.choices().items():
+        text = rule.samples[prefix].text
+        pickers[prefix] = Picker(*lines(text, is_dense="\n" not in text.strip()), choices)
+    return pickers
 
 
 def _seconds(text: str | None) -> float | None:
@@ -231,7 +252,6 @@ class Form:
         `widen` proposes the rule that covers all syntaxes, namespaces and records.
         """
         known, alert = self._known(name)
-        proposed = widened(self._account, alert) if widen and isinstance(alert, Rule) else alert
         fields = Fields(
             alert.words,
             alert.stream or "",
@@ -241,8 +261,8 @@ class Form:
             once="on" if alert.is_once else "",
             name="" if is_named_after(known.shown_name, self.words_of(alert, known.shown_name)) else known.shown_name,
             changes=name,
-            safeguard="on" if widen or seconds_of(self._account, name) else "",
-            rule=RuleFields.saved(proposed, widen=widen) if isinstance(proposed, Rule) else None,
+            safeguard="on" if widen or second_alerts_of(self._account, name) else "",
+            rule=RuleFields.saved(self._account, alert, widen=widen) if isinstance(alert, Rule) else None,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
         if endpoint is None:
@@ -316,11 +336,10 @@ class Form:
         # The preview that follows each keystroke replaces only the matches.
         if (rule := self._rule(fields)) is not None and not request.headers.get("HX-Target", "").endswith("matches"):
             with suppress(ThrottledError), account.metered():  # the preview reports the throttling
-                pickers = rule.pickers()
+                pickers = _pickers(rule)
         answer = self._answer(fields)
         for sample in () if rule is None else rule.samples.values():
             self._pages.load_titles(sample.offered)
-        has_articles = Formats.of(account.profile(fields.stream)).article_key is not None
         sides = () if fields.rule is None else fields.rule.sides
         return self._pages(
             request,
@@ -337,7 +356,7 @@ class Form:
             channels=self._channels(),
             local_url=None if account.settings.public_url else account.stages.channels.base_url,
             endpoints=endpoints,
-            has_articles=has_articles and (rule is None or rule.is_about_articles),
+            has_articles=has_articles(account, fields.stream) and (rule is None or rule.is_about_articles),
             zones=(account.settings.time_zone, time_zones()),
             answer=answer,
             error=None if error is None else error.message if isinstance(error, SubscriptionError) else str(error),

@@ -16,9 +16,9 @@ from sardonyx.errors import DocumentError
 from sardonyx.explanation import Part, is_about_stream
 from sardonyx.fields.drafts import Draft
 from sardonyx.model import MatchedNode, Namespaces
-from sardonyx.service.console.picker import MOST_PATHS, Prefixes, occurrences, selected_nodes, uris_of
 from sardonyx.service.console.source_text import Mark
-from sardonyx.service.rules.rule import prefixes_in
+from sardonyx.service.rules import Prefixes
+from sardonyx.service.value_paths import MOST_PATHS, occurrences, prefixes_in, selected_nodes, uris_of
 from sardonyx.settings import BrokerSettings
 
 __all__ = ["Condition", "conditions_of", "marks", "with_condition"]
@@ -116,7 +116,7 @@ def conditions_of(text: str, namespaces: Namespaces | None) -> list[Condition]:
     bare = next((f"{prefix}:" for prefix, uris in given.items() if "" in uris_of(uris)), "")
     root, paths = draft.roots[0], (value.path for value in islice(draft.values(), MOST_PATHS))
     found, name_tests = [], dict[str, str]()
-    for path, node, start, at in occurrences(text, root, paths, prefixes):
+    for path, node, start, at in occurrences(text, root, paths, prefixes.bound):
         if (value := _literal(node.value)) is None:
             continue
         steps = [root, *path.split("/")][-2:]

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import InvalidFieldError
-from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.encoding import as_bytes, as_text
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.identity import content_id
 from sardonyx.service.access.rules import Caller
@@ -18,7 +18,7 @@ from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.retries import refused_message
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
-from sardonyx.service.console.source_text import Mark, as_text, attachment, lines
+from sardonyx.service.console.source_text import Mark, attachment, lines
 from sardonyx.service.console.states import endpoints_named
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter

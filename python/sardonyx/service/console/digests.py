@@ -11,11 +11,12 @@ from fastapi import APIRouter, Query
 from fastapi.responses import Response
 
 from sardonyx._core import is_json
+from sardonyx.inputs.encoding import as_text
 from sardonyx.service.access.responses import Bounded
 from sardonyx.service.connectors.apprise.items import item_of, outside_link, with_reader_links
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
 from sardonyx.service.console.rendering import HEADERS, Pages, route_class
-from sardonyx.service.console.source_text import as_text, attachment
+from sardonyx.service.console.source_text import attachment
 from sardonyx.service.delivery.digests import Rest, read
 from sardonyx.service.delivery.reader_links import MATCH_PREFIX, VALIDITY, LinkSigner, open_match
 from sardonyx.service.delivery.text import cut, excerpt, one_line, plain, readable, readable_json

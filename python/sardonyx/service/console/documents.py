@@ -10,6 +10,7 @@ from fastapi.responses import RedirectResponse, Response
 from sardonyx import json_as_xml
 from sardonyx._core import is_json
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.encoding import as_text
 from sardonyx.model import Document
 from sardonyx.publishing.areas import selection as areas
 from sardonyx.service.access.rules import Caller
@@ -18,12 +19,11 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.reading import Reading, reading_of
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
-from sardonyx.service.console.source_text import as_text, attachment, lines
+from sardonyx.service.console.source_text import attachment, lines
 from sardonyx.service.console.states import addresses
 from sardonyx.service.console.summary import facts_of, profile_of
 from sardonyx.service.delivery import timed
-from sardonyx.service.rules.request_states import states_of
-from sardonyx.service.rules.settled_invoices import settled_invoices
+from sardonyx.service.rules import invoices_settled_by, states_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.outcomes import DocumentOutcomes
@@ -62,7 +62,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         settled = []
         with suppress(ThrottledError), account.metered():  # the page says so
             states = states_of(account, [story.document])
-            settled = settled_invoices(account, story.document) if profile and profile.payments else []
+            settled = invoices_settled_by(account, story.document) if profile and profile.payments else []
         linked = {
             payment.message
             for state in (states.by_number.get(number, ()) if states else ())

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from markupsafe import Markup
 
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.encoding import as_text
 from sardonyx.inputs.feeds import entry_content
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import marked
-from sardonyx.service.console.source_text import as_text
 from sardonyx.service.delivery.passages import passage, passage_in_fields, spans
 from sardonyx.service.delivery.text import cut, plain, readable
 from sardonyx.store.records import StoredDocument

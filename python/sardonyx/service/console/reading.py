@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sardonyx._core import is_json
+from sardonyx.inputs.encoding import as_text
 from sardonyx.inputs.feeds import entry_content
 from sardonyx.profiles import Facts
 from sardonyx.profiles.prose import with_bullets
-from sardonyx.service.console.source_text import as_text
 from sardonyx.service.delivery.text import plain, readable, readable_json, web_link
 
 __all__ = ["Reading", "reading_of"]

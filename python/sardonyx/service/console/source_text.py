@@ -7,9 +7,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from sardonyx._core import is_json
-from sardonyx.inputs.encoding import declared_encoding
 
-__all__ = ["Line", "Mark", "Run", "as_text", "attachment", "lines"]
+__all__ = ["Line", "Mark", "Run", "attachment", "lines"]
 
 _SHOWN = 300_000
 """Characters of a document that are shown."""
@@ -73,24 +72,6 @@ class Line:
     """How many elements it lies in, for a break that only the page makes."""
     runs: tuple[Run, ...]
     """What stands on it."""
-
-
-def as_text(payload: bytes) -> str:
-    """The text of a payload. What is no text in its encoding is shown as �.
-
-    >>> as_text("<?xml version='1.0' encoding='iso-8859-1'?><é/>".encode("latin-1"))[-4:]
-    '<é/>'
-    """
-    declared = declared_encoding(payload[:1000].lstrip())
-    name = "utf-8-sig" if declared is None else declared.label
-    if payload[:2] in (b"\xff\xfe", b"\xfe\xff"):
-        name = "utf-16"
-    elif b"\0" in payload[:2] and is_json(payload):
-        name = "utf-16-le" if payload[0] else "utf-16-be"
-    try:
-        return payload.decode(name, "replace")
-    except (LookupError, UnicodeError):  # Python knows some that replace nothing, such as idna
-        return payload.decode("utf-8", "replace")
 
 
 def attachment(name: str, payload: bytes) -> str:

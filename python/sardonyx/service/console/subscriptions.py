@@ -24,12 +24,16 @@ from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.notices.notices import TIE, has_tie
-from sardonyx.service.rules.alerts import alert_of
-from sardonyx.service.rules.coverage import coverage_of
-from sardonyx.service.rules.directions import opposite_rule
-from sardonyx.service.rules.queries import rule_of
-from sardonyx.service.rules.safeguards import first_of, seconds_of, with_seconds
-from sardonyx.service.rules.unanswered import unanswered_of
+from sardonyx.service.rules import (
+    alert_of,
+    coverage_of,
+    first_alert_of,
+    ids_with_second_alerts,
+    opposite_rule,
+    rule_of,
+    second_alerts_of,
+    unanswered_of,
+)
 from sardonyx.service.service import Service
 from sardonyx.service.summaries.wording import duration
 from sardonyx.service.tenants.throttle import ThrottledError
@@ -114,8 +118,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
             opposite=None if rule is None else opposite_rule(account, rule, subscription_id),
             unanswered=unanswered_of(account, known),
             is_replayed=is_replayed,
-            first_alert=first_of(account, known),
-            second_alerts=rows_of(account, seconds_of(account, subscription_id), axis),
+            first_alert=first_alert_of(account, known),
+            second_alerts=rows_of(account, second_alerts_of(account, subscription_id), axis),
             coverage=coverage_of(account, known),
             offer=offer_of(known.subscription, has_matches),
             endpoint=None if known.endpoint is None else account.endpoint(known.endpoint),
@@ -140,7 +144,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/subscriptions/{subscription_id:text}")
     def resume(account: Caller, request: Request, subscription_id: str) -> Response:
         _known(account, subscription_id)
-        for name in with_seconds(account, subscription_id):
+        for name in ids_with_second_alerts(account, subscription_id):
             try:
                 editing.resume(account, name, may_publish=request.state.key.allows("publish"))
             except SardonyxError as error:
@@ -150,7 +154,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/pause-subscription/{subscription_id:text}")
     def pause(account: Caller, request: Request, subscription_id: str) -> Response:
         _known(account, subscription_id)
-        for name in with_seconds(account, subscription_id):
+        for name in ids_with_second_alerts(account, subscription_id):
             try:
                 editing.pause(account, name)
             except SardonyxError as error:
@@ -175,7 +179,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/remove-subscription/{subscription_id:text}")
     def remove(account: Caller, subscription_id: str) -> Response:
         try:
-            for name in with_seconds(account, subscription_id):
+            for name in ids_with_second_alerts(account, subscription_id):
                 account.unregister(name)
         except UnknownSubscriptionError as error:
             raise HTTPException(404, str(error)) from None

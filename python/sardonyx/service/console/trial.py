@@ -25,6 +25,7 @@ from sardonyx.errors import (
     UnknownSubscriptionError,
 )
 from sardonyx.explanation import Explanation, Part
+from sardonyx.inputs.encoding import as_text
 from sardonyx.model import FILTER_LANGUAGES, Document, Language, Namespaces, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.publishing.areas import selection as areas
@@ -39,12 +40,13 @@ from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
 from sardonyx.service.console.hints import Offer, ignored_area, offer_of, search_instead, why_none
-from sardonyx.service.console.picker import Choice, Picker
+from sardonyx.service.console.picker import Picker
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.console.source_text import Mark, as_text, lines
+from sardonyx.service.console.source_text import Mark, lines
 from sardonyx.service.console.states import addresses
 from sardonyx.service.console.summary import streams
-from sardonyx.service.rules.safeguards import follow
+from sardonyx.service.rules import update_second_alerts
+from sardonyx.service.value_paths import Choice
 from sardonyx.store import Delivery
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
 from sardonyx.store.scope import NOTICES
@@ -259,7 +261,7 @@ class Trial:
             may_publish = request.state.key.allows("publish")
             replay = bool(fields.replay)
             saved = await edit(self._account, *checked, may_publish=may_publish, replay=replay, with_samples=True)
-            await follow(self._account, checked[0].subscription_id, is_new=saved.is_new)
+            await update_second_alerts(self._account, checked[0].subscription_id, is_new=saved.is_new)
         except SardonyxError as error:
             return await asyncio.to_thread(self.page, request, fields, error)
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)

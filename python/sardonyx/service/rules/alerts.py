@@ -34,7 +34,7 @@ from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
 from sardonyx.store.status import set_links
 
-__all__ = ["Alert", "Target", "alert_of", "remove_if_useless", "save"]
+__all__ = ["Alert", "Target", "alert_of", "has_articles", "remove_if_useless", "save_alert"]
 
 _LONGEST_NAME = 60
 _LONGEST_QUERY = 20 * LONGEST_WORDS
@@ -93,7 +93,12 @@ def alert_of(account: Account, known: StoredSubscription) -> Alert | None:
     return None
 
 
-async def save(
+def has_articles(account: Account, stream: str) -> bool:
+    """Whether a stream may have articles, whose repeats an alert can suppress."""
+    return Formats.of(account.profile(stream)).article_key is not None
+
+
+async def save_alert(
     account: Account,
     alert: Alert | Rule,
     target: Target,

@@ -7,8 +7,9 @@ from itertools import accumulate, takewhile
 
 from sardonyx.fields.drafts import Value
 from sardonyx.profiles import Profile
-from sardonyx.service.rules.rule import AT_ROOT, TESTS, Rule, Selection, in_any_namespace, label_of, prefixes_in
+from sardonyx.service.rules.rule import AT_ROOT, TESTS, Rule, Selection, in_any_namespace, label_of
 from sardonyx.service.summaries.rule_comments import NAMED
+from sardonyx.service.value_paths import prefixes_in
 
 __all__ = ["FEED_ROOTS", "likely_record", "possible_records"]
 

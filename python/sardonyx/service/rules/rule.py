@@ -1,13 +1,13 @@
 """Rules: filters, missing replies and totals that are made of fields, and the queries that they stand for.
 
-As of an alert, nothing but the query is stored. `rule_queries` reads it back. A rule that uses names, from a
+As of an alert, nothing but the query is stored. `queries.py` reads it back. A rule that uses names, from a
 profile or from the user, records them in a comment of its query.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import dropwhile
 from typing import Literal, NamedTuple
@@ -34,6 +34,7 @@ from sardonyx.service.rules.payments import (
 from sardonyx.service.rules.searches import Formats
 from sardonyx.service.rules.vocabulary import NamedField, Vocabulary
 from sardonyx.service.summaries.rule_comments import NAMED, RuleComment, SelectionComment, with_comment
+from sardonyx.service.value_paths import prefixes_in
 
 __all__ = [
     "AGGREGATES",
@@ -50,7 +51,6 @@ __all__ = [
     "Selection",
     "in_any_namespace",
     "label_of",
-    "prefixes_in",
 ]
 
 STEP = r"@?(?:(?!->)[^\s/\[\]()@'\"=<>!,|*$+{}])+"
@@ -236,7 +236,7 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What a rule looks for. It has the members by which `alerts.save` saves an alert.
+    """What a rule looks for. It has the members by which `save_alert` saves an alert.
 
     >>> large = Condition("line/amount", "above", "1000"), Condition("line/amount/@currency", "is", "EUR")
     >>> print(Rule("filter", Selection("order", conditions=large)).query)
@@ -656,8 +656,3 @@ def in_any_namespace(path: str) -> str:
     """
     steps = (f"{'@' * step.startswith('@')}{ANY}:{label_of(step)}" for step in path.split("/"))
     return path if path in ("", ".") else "/".join(steps)
-
-
-def prefixes_in(paths: Iterable[str]) -> set[str]:
-    """The prefixes that some paths use."""
-    return {prefix for path in paths for prefix in re.findall(r"([^/@:]+):", path)}

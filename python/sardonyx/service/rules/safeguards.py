@@ -29,7 +29,15 @@ from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service.activity import resumed_at
 from sardonyx.store.service.delivery import readers
 
-__all__ = ["SUFFIXES", "catch_up", "first_of", "follow", "mismatch", "seconds_of", "with_seconds"]
+__all__ = [
+    "SUFFIXES",
+    "catch_up",
+    "first_alert_of",
+    "ids_with_second_alerts",
+    "second_alert_mismatch",
+    "second_alerts_of",
+    "update_second_alerts",
+]
 
 SUFFIXES = ("~second-alert", "~third-alert", "~fourth-alert")
 """They are part of stored ids, so they must not change."""
@@ -45,26 +53,26 @@ class _Safeguard(NamedTuple):
     rule: Rule
 
 
-def seconds_of(account: Account, first_id: str) -> list[StoredSubscription]:
+def second_alerts_of(account: Account, first_id: str) -> list[StoredSubscription]:
     """The second alerts of an alert."""
     return list(filter(None, (_second(account, first_id + suffix) for suffix in SUFFIXES)))
 
 
-def first_of(account: Account, known: StoredSubscription) -> StoredSubscription | None:
+def first_alert_of(account: Account, known: StoredSubscription) -> StoredSubscription | None:
     """The alert that a second alert follows; None if it is removed, and for any other subscription."""
     return account.subscription(_split(known)[0]) if _is_second(known) else None
 
 
-def with_seconds(account: Account, first_id: str) -> list[str]:
+def ids_with_second_alerts(account: Account, first_id: str) -> list[str]:
     """The id of an alert, followed by the ids of its second alerts."""
-    return [first_id, *(second.subscription.subscription_id for second in seconds_of(account, first_id))]
+    return [first_id, *(second.subscription.subscription_id for second in second_alerts_of(account, first_id))]
 
 
-def mismatch(account: Account, known: StoredSubscription) -> str | None:
+def second_alert_mismatch(account: Account, known: StoredSubscription) -> str | None:
     """How an active second alert differs from its first alert, with the remedy; otherwise None."""
     if not (known.is_active and _is_second(known)):
         return None
-    if (first := first_of(account, known)) is None:
+    if (first := first_alert_of(account, known)) is None:
         return "Its first alert was removed, but this second alert still runs. Remove it unless you need it."
     if first.paused:
         return "Its first alert is paused, but this second alert still runs. Pause it too."
@@ -81,7 +89,9 @@ def mismatch(account: Account, known: StoredSubscription) -> str | None:
     return None
 
 
-async def follow(account: Account, first_id: str, *, is_wanted: bool | None = None, is_new: bool = False) -> None:
+async def update_second_alerts(
+    account: Account, first_id: str, *, is_wanted: bool | None = None, is_new: bool = False
+) -> None:
     """Create, update or remove the second alerts of an alert that has just been saved.
 
     If `is_wanted` is None, only existing second alerts are updated. `is_new` says that the first alert was saved as a
@@ -102,7 +112,7 @@ async def catch_up(account: Account, second_id: str) -> None:
     """
     owner, second_id = await asyncio.to_thread(_owned, account, second_id)
     second = await asyncio.to_thread(owner.subscription, second_id)
-    first = None if second is None else await asyncio.to_thread(first_of, owner, second)
+    first = None if second is None else await asyncio.to_thread(first_alert_of, owner, second)
     if second is None or first is None or first.number > second.number:
         return
     first_id = first.subscription.subscription_id
@@ -111,7 +121,7 @@ async def catch_up(account: Account, second_id: str) -> None:
         if resumed is not None and resumed >= second.paused_at:
             await asyncio.to_thread(editing.resume, owner, second_id, may_publish=False)
             second = await asyncio.to_thread(editing.require, owner, second_id)
-    if await asyncio.to_thread(mismatch, owner, second):
+    if await asyncio.to_thread(second_alert_mismatch, owner, second):
         await _follow(owner, first_id, _split(second)[1], is_wanted=None, is_new=False)
         if first.paused and await asyncio.to_thread(_second, owner, second_id) is not None:
             await asyncio.to_thread(editing.pause, owner, second_id)
@@ -141,7 +151,7 @@ async def _follow(account: Account, first_id: str, suffix: str, *, is_wanted: bo
     _, has_links = await asyncio.to_thread(readers.link_status, account.store, account.scope.stored(first_id))
     target = alerts.Target(Schedule(UTC), first.endpoint, delay=first.delay, has_reader_links=has_links)
     name = safeguard.name if second is None or _DEFAULT_NAME.fullmatch(second.shown_name) else None
-    await alerts.save(account, safeguard.rule, target, second_id, replaces=second is not None, display_name=name)
+    await alerts.save_alert(account, safeguard.rule, target, second_id, replaces=second is not None, display_name=name)
     if first.paused:
         await asyncio.to_thread(editing.pause, account, second_id)
 

@@ -20,7 +20,7 @@ from sardonyx.service.rules.settlements import Settlement, settlements_in
 from sardonyx.store.reading import history
 from sardonyx.store.records import StoredDocument, StoredSubscription
 
-__all__ = ["SettledInvoices", "settled_invoices"]
+__all__ = ["SettledInvoices", "invoices_settled_by"]
 
 _AT_A_TIME = 300
 
@@ -37,7 +37,7 @@ class SettledInvoices(NamedTuple):
     """Whether a limit on costs has refused the message or an invoice."""
 
 
-def settled_invoices(account: Account, message: StoredDocument) -> list[SettledInvoices]:
+def invoices_settled_by(account: Account, message: StoredDocument) -> list[SettledInvoices]:
     """An entry for each of the account's payment rules that reads the message. It blocks.
 
     The invoices are read from the newest on, for each rule within the limits of a backtest.

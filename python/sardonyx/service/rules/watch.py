@@ -156,7 +156,9 @@ class RuleWatch:
             with suppress(SardonyxError):  # the remaining difference is reported
                 await safeguards.catch_up(self._operator, name)
         known = await asyncio.to_thread(self._operator.subscription, name)
-        difference = None if known is None else await asyncio.to_thread(safeguards.mismatch, self._operator, known)
+        difference = (
+            None if known is None else await asyncio.to_thread(safeguards.second_alert_mismatch, self._operator, known)
+        )
         if difference is None:
             self._publishing.conditions.about(name).end("subscription-outdated")
         else:

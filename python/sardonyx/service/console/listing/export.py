@@ -24,8 +24,7 @@ from sardonyx.service.console.listing.filters import Filters
 from sardonyx.service.console.listing.rows import Row, add_outcomes, row_of
 from sardonyx.service.console.listing.search import Budget, Search
 from sardonyx.service.problems import Problem
-from sardonyx.service.rules.request_states import RequestStates, states_of
-from sardonyx.service.rules.unanswered import unanswered_of
+from sardonyx.service.rules import RequestStates, states_of, unanswered_of
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.service.document_search import Candidate
 from sardonyx.tables.formats import spreadsheet_text

@@ -26,9 +26,7 @@ from sardonyx.service.console.listing.rows import Row, add_outcomes, columns_of,
 from sardonyx.service.console.listing.search import PAGE_ROWS, Budget, Search
 from sardonyx.service.console.rendering import HEADERS, Pages, route_class
 from sardonyx.service.console.summary import streams
-from sardonyx.service.rules.request_states import states_of
-from sardonyx.service.rules.safeguards import first_of
-from sardonyx.service.rules.unanswered import unanswered_of
+from sardonyx.service.rules import first_alert_of, states_of, unanswered_of
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.scope import NOTICES
 
@@ -79,7 +77,7 @@ def _check(filters: Filters) -> None:
 
 def _alert_names(account: Account) -> dict[str, str]:
     offered, _ = next(account.subscription_parts(limit=_OFFERED))
-    alerts = (alert for alert in offered if alert.subscription.stream != NOTICES and not first_of(account, alert))
+    alerts = (alert for alert in offered if alert.subscription.stream != NOTICES and not first_alert_of(account, alert))
     return {alert.subscription.subscription_id: alert.shown_name for alert in alerts}
 
 

@@ -16,7 +16,7 @@ from sardonyx.service.accounts.matches import Match, match_page
 from sardonyx.service.console.summary import facts_of, notice_title, profile_of
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.text import cut
-from sardonyx.service.rules.request_states import RequestState
+from sardonyx.service.rules import RequestState
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.document_search import Candidate

@@ -28,7 +28,7 @@ from sardonyx.service.api.uploads import FormUpload
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.problems import Problem, problem_of
-from sardonyx.service.rules.watch import RuleWatch
+from sardonyx.service.rules import RuleWatch
 from sardonyx.service.service import Service
 from sardonyx.store import samples
 from sardonyx.store.charsets import charset_of

@@ -8,7 +8,7 @@ import unicodedata
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
-from sardonyx.service.console.source_text import as_text
+from sardonyx.inputs.encoding import as_text
 
 __all__ = ["Words"]
 

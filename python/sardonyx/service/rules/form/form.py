@@ -7,9 +7,8 @@ from dataclasses import replace
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.console.picker import Picker, Prefixes
-from sardonyx.service.console.rule_clocks import clock_warnings
-from sardonyx.service.console.rule_inputs import (
+from sardonyx.service.rules.form.clocks import clock_warnings
+from sardonyx.service.rules.form.inputs import (
     EQUAL_FIELDS,
     NO_RECORD,
     ONE_SYNTAX,
@@ -18,9 +17,10 @@ from sardonyx.service.console.rule_inputs import (
     Side,
     bank_streams,
 )
-from sardonyx.service.console.rule_samples import Sample, Samples
-from sardonyx.service.console.rule_values import notations_of, read_day, read_number
+from sardonyx.service.rules.form.samples import Sample, Samples
+from sardonyx.service.rules.form.values import notations_of, read_day, read_number
 from sardonyx.service.rules.payments import DIRECTIONS
+from sardonyx.service.rules.prefixes import Prefixes
 from sardonyx.service.rules.queries import MOST_CONDITIONS
 from sardonyx.service.rules.records import FEED_ROOTS, likely_record, possible_records
 from sardonyx.service.rules.rule import (
@@ -34,10 +34,10 @@ from sardonyx.service.rules.rule import (
     Rule,
     Selection,
     label_of,
-    prefixes_in,
 )
 from sardonyx.service.rules.vocabulary import NamedField
 from sardonyx.service.rules.widening import PAYMENT_KEYS, named_path
+from sardonyx.service.value_paths import Choice, prefixes_in
 
 __all__ = ["CHOICES", "IncompleteError", "RuleForm"]
 
@@ -133,7 +133,7 @@ class RuleForm:
 
     @property
     def offers_safeguard(self) -> bool:
-        """Whether the form offers the second alert of `rule_safeguards`."""
+        """Whether the form offers the second alert of `safeguards.py`."""
         if self.fields.kind == "absence":
             return self.awaits_payment and self.samples[""].vocabulary is not None
         return self.fields.kind == "total" and bool(self.samples[""].units)
@@ -148,9 +148,9 @@ class RuleForm:
         """What may surprise, of the samples and of the last `rule`."""
         return list(dict.fromkeys((*self._notes, *(note for each in self.samples.values() for note in each.notes))))
 
-    def pickers(self) -> dict[str, Picker]:
-        """By the prefix of a side, its document with the values that can be clicked."""
-        return {prefix: sample.picker(self._prefixes) for prefix, sample in self.samples.items() if sample.text}
+    def choices(self) -> dict[str, list[Choice]]:
+        """By the prefix of a side that has a document, the values that can be clicked."""
+        return {prefix: sample.choices(self._prefixes) for prefix, sample in self.samples.items() if sample.text}
 
     def types(self, side: Side) -> dict[str, str]:
         """The options of the menu of document types; none for a format without named fields."""

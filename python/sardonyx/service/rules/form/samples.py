@@ -10,17 +10,18 @@ from itertools import islice
 from sardonyx import _core
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.fields.drafts import Draft, Value
+from sardonyx.inputs.encoding import as_text
 from sardonyx.inputs.envelopes import root_name
 from sardonyx.profiles.display import formatted
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import holding
-from sardonyx.service.console.picker import MOST_PATHS, Choice, Occurrence, Picker, Prefixes, occurrences
-from sardonyx.service.console.source_text import as_text, lines
+from sardonyx.service.rules.prefixes import Prefixes
 from sardonyx.service.rules.records import FEED_ROOTS
 from sardonyx.service.rules.rule import label_of
 from sardonyx.service.rules.vocabulary import Vocabulary, vocabularies
 from sardonyx.service.summaries.rule_comments import NAMED
 from sardonyx.service.summaries.wording import short
+from sardonyx.service.value_paths import MOST_PATHS, Choice, Occurrence, occurrences
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 
@@ -86,15 +87,15 @@ class Sample:
 
     def occurrences(self, prefixes: Prefixes) -> list[Occurrence]:
         """The values that can be clicked."""
-        return occurrences(self.text, self.root, (path for path in self.values if not path.startswith(NAMED)), prefixes)
+        paths = (path for path in self.values if not path.startswith(NAMED))
+        return occurrences(self.text, self.root, paths, prefixes.bound)
 
-    def picker(self, prefixes: Prefixes) -> Picker:
-        """The document with its clickable values."""
-        choices = [
+    def choices(self, prefixes: Prefixes) -> list[Choice]:
+        """The clickable values as a menu offers them."""
+        return [
             Choice(start, at, self._group(path), _option(_name(path), node.value))
             for path, node, start, at in self.occurrences(prefixes)
         ]
-        return Picker(*lines(self.text, is_dense="\n" not in self.text.strip()), choices)
 
     def adopt(self, vocabulary: Vocabulary, document: _core.Document | None) -> None:
         """Add the named fields, with the values of a document as their examples."""

@@ -12,11 +12,11 @@ from starlette.datastructures import ImmutableMultiDict
 from sardonyx.profiles import Profile
 from sardonyx.profiles.rule_terms import FinishedRule
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.console.rule_samples import likely_request
+from sardonyx.service.rules.form.samples import likely_request
 from sardonyx.service.rules.queries import MOST_CONDITIONS
 from sardonyx.service.rules.records import possible_records
 from sardonyx.service.rules.rule import PATH, TESTS, Condition, Rule, Selection
-from sardonyx.service.rules.widening import can_settle
+from sardonyx.service.rules.widening import can_settle, widened
 from sardonyx.service.summaries.rule_comments import NAMED
 from sardonyx.store.scope import NOTICES, prefix_in
 
@@ -171,8 +171,9 @@ class RuleFields:
         )
 
     @classmethod
-    def saved(cls, rule: Rule, *, widen: bool) -> RuleFields:
-        """The fields of a saved rule. `widen` proposes records for a rule that has none, and the best payment rule."""
+    def saved(cls, account: Account, rule: Rule, *, widen: bool) -> RuleFields:
+        """The fields of a saved rule. `widen` proposes all syntaxes, records, and the best payment rule."""
+        rule = widened(account, rule) if widen else rule
         return cls(
             rule.kind, Side.saved(rule, rule.documents, "", widen=widen),
             Side.saved(rule, rule.replies, "reply_", widen=widen), rule.window, rule.unit,
