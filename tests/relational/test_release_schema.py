@@ -21,7 +21,7 @@ from tests.support.stored_documents import notified
 
 MATCHES = ["big", "open", "shop", "swiss"]
 
-pytestmark = pytest.mark.parametrize("release", ["9a070ee", "65502f1", "be2618e", "49b9b82", "cc5db0b"])
+pytestmark = pytest.mark.parametrize("release", ["9a070ee", "65502f1", "be2618e", "49b9b82", "cc5db0b", "30c70b4"])
 
 
 @pytest.fixture

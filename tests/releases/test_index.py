@@ -20,7 +20,8 @@ from tests.releases.writers import index as written
 from tests.releases.writers.index import AFTER, answers
 
 FIXTURES = Path(__file__).parent / "fixtures"
-FORMATS = {"3cc8c1a": 7, "f61aa92": 11, "0.2.0": 12, "9a070ee": 12, "65502f1": 12, "be2618e": 12, "cc5db0b": 12}
+IN_FORMAT_12 = ["0.2.0", "9a070ee", "65502f1", "be2618e", "cc5db0b", "30c70b4"]
+FORMATS = {"3cc8c1a": 7, "f61aa92": 11} | dict.fromkeys(IN_FORMAT_12, 12)
 """By release; the folder `0.2.0` is from a build before that release, with an earlier layout of format 12."""
 DOCUMENTS = written.DOCUMENTS[: len(written.PAYLOADS)]
 HEADER_BYTES = 40
@@ -135,7 +136,7 @@ def test_the_store_uses_an_old_index(folder: Path) -> None:
     assert (broker.index.content_hash, broker.match("<a/>")) == (last.content_hash, ["second"])
 
 
-@pytest.mark.parametrize("folder", ["0.2.0", "9a070ee", "65502f1", "be2618e", "cc5db0b"], indirect=True)
+@pytest.mark.parametrize("folder", IN_FORMAT_12, indirect=True)
 def test_an_outdated_layout_is_recovered_from_the_catalog_alone(folder: Path) -> None:
     content = bytearray((folder / "index.sdx").read_bytes())
     offset, _, layout = trailer(content)

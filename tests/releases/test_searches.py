@@ -1,4 +1,4 @@
-"""An index of release cc5db0b with saved searches from a form gives its answers, whether mapped or recompiled."""
+"""An index with saved searches from a form gives the answers of its release, whether mapped or recompiled."""
 
 import json
 from dataclasses import asdict
@@ -12,12 +12,12 @@ from tests.releases.archives import extract
 from tests.releases.recompiling import recompiled
 from tests.releases.writers.index import outcomes
 
-FIXTURE = Path(__file__).with_name("fixtures") / "cc5db0b" / "searches" / "searches.tar.xz"
+FIXTURES = Path(__file__).with_name("fixtures")
 
 
-@pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    extract(FIXTURE, folder := tmp_path_factory.mktemp("searches"))
+@pytest.fixture(scope="module", params=["cc5db0b", "30c70b4"])
+def folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    extract(FIXTURES / request.param / "searches" / "searches.tar.xz", folder := tmp_path_factory.mktemp("searches"))
     return folder
 
 

@@ -98,7 +98,7 @@ def test_the_service_continues(data, tmp_path, request):
     ("release", "data"),
     [
         pytest.param(release, data, marks=[] if release == "be2618e" or data == "data" else [pytest.mark.soak])
-        for release in ("9a070ee", "65502f1", "be2618e", "49b9b82", "cc5db0b")
+        for release in ("9a070ee", "65502f1", "be2618e", "49b9b82", "cc5db0b", "30c70b4")
         for data in ("data", "restored", "moved")
     ],
 )
@@ -125,7 +125,7 @@ def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeyp
 
 
 @pytest.mark.parametrize("copy", outages.COPIES)
-@pytest.mark.parametrize("release", ["65502f1", "be2618e", "49b9b82", "cc5db0b"])
+@pytest.mark.parametrize("release", ["65502f1", "be2618e", "49b9b82", "cc5db0b", "30c70b4"])
 def test_deadlines_that_wait_for_sources_fire_as_in_the_release(release, copy, tmp_path, caplog, monkeypatch):
     """The operator's and a tenant's, with their ids, postponed times and outages; also totals and a held digest."""
     stop_jobs(monkeypatch, "firing deadlines", "reporting conditions")
@@ -280,7 +280,14 @@ def test_a_rule_that_the_release_paused_can_be_resumed(tmp_path):
 
 @pytest.mark.parametrize(
     ("release", "version"),
-    [("9a070ee", "0008"), ("65502f1", "0015"), ("be2618e", "0023"), ("49b9b82", "0028"), ("cc5db0b", "0029")],
+    [
+        ("9a070ee", "0008"),
+        ("65502f1", "0015"),
+        ("be2618e", "0023"),
+        ("49b9b82", "0028"),
+        ("cc5db0b", "0029"),
+        ("30c70b4", "0031"),
+    ],
 )
 def test_the_migration_keeps_every_row(release, version, tmp_path):
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
@@ -299,7 +306,7 @@ def test_the_migration_keeps_every_row(release, version, tmp_path):
         assert any(rows for select, rows in before.items() if select.endswith(f" sardonyx_{table}")), table
 
 
-@pytest.mark.parametrize("release", ["9a070ee", "65502f1", "be2618e", "49b9b82", "cc5db0b"])
+@pytest.mark.parametrize("release", ["9a070ee", "65502f1", "be2618e", "49b9b82", "cc5db0b", "30c70b4"])
 def test_the_charts_count_what_a_release_has_stored(release, tmp_path):
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     with Store(tmp_path / "data" / "sardonyx.db") as store:

@@ -16,16 +16,19 @@ from tests.releases.writers.shared_joins import (
     FAMILIES_OF_0_5,
     FAMILIES_SINCE_0_6,
     IN_BUCKETS,
+    ORIGINS,
     SETTINGS,
     UPGRADED_STEPS,
+    newcomers_to,
     steps_after,
     subscription,
     subscriptions,
 )
 
 FIXTURES = Path(__file__).with_name("fixtures")
-FORMATS = {"49b9b82": b"SDXJOIN6", "cc5db0b": b"SDXJOIN7"}
-CASES = [*(("49b9b82", name) for name in FAMILIES_OF_0_5), *(("cc5db0b", name) for name in FAMILIES)]
+FORMATS = {"49b9b82": b"SDXJOIN6", "cc5db0b": b"SDXJOIN7", "30c70b4": b"SDXJOIN8"}
+CASES = [(release, name) for release in FORMATS for name in (FAMILIES_OF_0_5 if release == "49b9b82" else FAMILIES)]
+UPGRADES = [(title, name) for title, origin in ORIGINS.items() for name in origin.families]
 
 each_family = pytest.mark.parametrize(("release", "name"), CASES)
 each_family_in_buckets = pytest.mark.parametrize(
@@ -38,6 +41,7 @@ def families(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("families")
     for release in FORMATS:
         extract(FIXTURES / release / "shared_joins" / "states.tar.xz", folder / release)
+    extract(FIXTURES / "30c70b4" / "shared_joins" / "upgraded.tar.xz", folder / "upgraded")
     return folder
 
 
@@ -98,7 +102,41 @@ def test_a_state_continues_after_two_upgrades(name: str, families: Path) -> None
     assert found == [row for row in expected if row[0] >= UPGRADED_STEPS] != []
 
 
-@pytest.mark.parametrize("release", ["cc5db0b"])
+@pytest.mark.parametrize("is_registered_again", [False, True])
+@pytest.mark.parametrize(("origin", "name"), UPGRADES)
+def test_a_state_with_the_layouts_of_several_releases_continues(
+    origin: str, name: str, is_registered_again: bool, families: Path, tmp_path: Path
+) -> None:
+    """Release 30c70b4 has continued an earlier state beside new joins. The earlier joins keep their first answers."""
+    folder, saved_after = families / "upgraded" / name / origin, ORIGINS[origin].saved_after
+    assert (folder / "joins.state").read_bytes().startswith(FORMATS["30c70b4"])
+    broker = Broker(SETTINGS) if is_registered_again else Broker.load(folder / "index.sdx", SETTINGS)
+    if is_registered_again:
+        assert not broker.register_many(reversed(subscriptions(name) + newcomers_to(name))).refused
+    broker.restore_state(folder / "joins.state")
+    if is_registered_again:
+        broker.save_state(tmp_path / "joins.state")
+        broker.restore_state(tmp_path / "joins.state")
+    found = play(broker, steps_after(name)[saved_after:])
+    assert found == json.loads((folder / "expected.json").read_text())["broker"]
+    first_answers = json.loads((families / ORIGINS[origin].index_release / name / "expected.json").read_text())
+    earlier_ids = {each.subscription_id for each in subscriptions(name)}
+    of_earlier_joins = [[step + saved_after, *row] for step, *row in found if row[0] in earlier_ids]
+    assert of_earlier_joins == [row for row in first_answers["broker"] if row[0] >= saved_after] != []
+
+
+@pytest.mark.parametrize(("origin", "name"), [case for case in UPGRADES if ORIGINS[case[0]].has_buckets(case[1])])
+def test_buckets_with_the_layouts_of_several_releases_continue(
+    origin: str, name: str, families: Path, tmp_path: Path
+) -> None:
+    pytest.importorskip("pyspark")
+    folder = families / "upgraded" / name / origin
+    buckets = shutil.copytree(folder / "buckets", tmp_path / "buckets")
+    found = shared_joins.resume_buckets(name, buckets, newcomers_to(name), ORIGINS[origin].saved_after)
+    assert found == json.loads((folder / "expected.json").read_text())["buckets"] != []
+
+
+@pytest.mark.parametrize("release", ["cc5db0b", "30c70b4"])
 @pytest.mark.parametrize("name", FAMILIES_SINCE_0_6)
 def test_a_state_continues_until_its_windows_have_passed(name: str, folder: Path, tmp_path: Path) -> None:
     """With a restart after every ten documents, it gives the answers of a broker that has never stopped."""

@@ -53,6 +53,7 @@ UNSIMULATED = {
     "0.4.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.publishing.deadlines"),
     "0.5.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.joins.engines.deadlines"),
     "0.6.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.joins.engines.deadlines"),
+    "0.7.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.joins.engines.deadlines"),
 }
 """By version, the modules that store the machine's time, from which a later start would derive its downtime."""
 _SHORT_RETRIES = {"publisher_retry_seconds": 45} if "publisher_retry_seconds" in ServiceSettings.model_fields else {}

@@ -7,6 +7,10 @@ the archive has a broker's index, state and answers. Those `IN_BUCKETS` also hav
 
 Release 0.6.0 shares them as variants of one pattern, and adds the `FAMILIES_SINCE_0_6`. Where 0.5.0 has a state for a
 family, the archive also has `upgraded.state`, which 0.6.0 has saved after continuing that state for a few documents.
+
+Release 0.7.0 stores a node once, whichever conditions its subscribers have chosen, but a restored join keeps its
+layout. So `upgraded.tar.xz` has the indexes, states and buckets that 0.7.0 has saved after continuing each of the
+`ORIGINS` for a few documents, with some `NEWCOMERS` in the layout of 0.7.0.
 """
 
 import io
@@ -23,6 +27,8 @@ from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscriptio
 from sardonyx.model import to_microseconds
 from tests.releases.archives import extract, pack, write_lists
 from tests.releases.writers.deadlines import at, event, play
+
+_FIXTURES = Path(__file__).parents[1] / "fixtures"
 
 
 class Family(NamedTuple):
@@ -138,7 +144,7 @@ FAMILIES_SINCE_0_6 = {
     ),
 }
 FAMILIES = FAMILIES_OF_0_5 | FAMILIES_SINCE_0_6
-FAMILIES_BY_VERSION = {"0.5.0": FAMILIES_OF_0_5, "0.6.0": FAMILIES}
+FAMILIES_BY_VERSION = {"0.5.0": FAMILIES_OF_0_5, "0.6.0": FAMILIES, "0.7.0": FAMILIES}
 IN_BUCKETS = [
     "pairs with lists",
     "absences with equalities",
@@ -151,6 +157,7 @@ IN_BUCKETS = [
 """In release 0.5.0, Spark has no pattern tables and step groups, so fewer families show its ways of sharing."""
 SETTINGS = BrokerSettings(threads=1, joins=JoinSettings(lateness=timedelta(hours=2)))
 BUCKETS = 3
+_PLAN_FORMATS = {"0.6.0": b"SDXPLAN4", "0.7.0": b"SDXPLAN5"}
 
 
 def subscription(name: str, number: int) -> Subscription:
@@ -198,6 +205,33 @@ UPGRADED_STEPS = 3
 """So many of the steps after the saved state precede `upgraded.state`."""
 FIRST, SINGLY, ADDED, REMOVED = range(24), range(4), range(24, 28), (2, 20)
 """The numbers of the subscribers. Some of the first are registered one by one, and so stay outside the tables."""
+NEWCOMERS = range(28, 34)
+
+
+class Origin(NamedTuple):
+    """A state of earlier releases that 0.7.0 has continued."""
+
+    families: dict[str, Family]
+    index_release: str
+    state_release: str
+    state_file: str = "joins.state"
+    played: int = 0
+    """So many of `steps_after` precede the state."""
+
+    @property
+    def saved_after(self) -> int:
+        """So many of `steps_after` precede the state that 0.7.0 has saved."""
+        return self.played + UPGRADED_STEPS
+
+    def has_buckets(self, name: str) -> bool:
+        return name in IN_BUCKETS and not self.played
+
+
+ORIGINS = {
+    "from 0.5.0": Origin(FAMILIES_OF_0_5, "49b9b82", "49b9b82"),
+    "from 0.6.0": Origin(FAMILIES, "cc5db0b", "cc5db0b"),
+    "from 0.5.0 through 0.6.0": Origin(FAMILIES_OF_0_5, "49b9b82", "cc5db0b", "upgraded.state", UPGRADED_STEPS),
+}
 
 
 def steps_after(name: str) -> list[Any]:
@@ -209,6 +243,10 @@ def steps_after(name: str) -> list[Any]:
 def subscriptions(name: str) -> list[Subscription]:
     """Those that a family has when its state is saved."""
     return [subscription(name, number) for number in (*FIRST, *ADDED) if number not in REMOVED]
+
+
+def newcomers_to(name: str) -> list[Subscription]:
+    return [subscription(name, number) for number in NEWCOMERS]
 
 
 def filled(name: str) -> Broker:
@@ -233,7 +271,11 @@ def _fill_buckets(name: str, folder: Path) -> None:
     if __version__ == "0.5.0":
         assert cluster.saved.startswith(b"SDXPLAN3" if "quiet" in FAMILIES[name].sharing else b"SDXPLAN2")
     else:
-        assert cluster.saved.startswith(b"SDXPLAN4")
+        assert cluster.saved.startswith(_PLAN_FORMATS[__version__])
+    _save_buckets(cluster, folder)
+
+
+def _save_buckets(cluster: Any, folder: Path) -> None:
     assert not cluster.due
     stores = {label: dict(store) for label, store in cluster.stores.items()}
     (folder / "stores.pickle").write_bytes(pickle.dumps((cluster.saved, stores)))
@@ -250,11 +292,11 @@ def restored_buckets(folder: Path) -> Any:
     return cluster
 
 
-def resume_buckets(name: str, folder: Path, newcomers: Sequence[Any] = ()) -> list[list[Any]]:
+def resume_buckets(name: str, folder: Path, newcomers: Sequence[Any] = (), played: int = 0) -> list[list[Any]]:
     """What the executors' tasks report for two batches and a tick; each row begins with the number of its batch."""
     cluster = restored_buckets(folder)
     cluster.change([*subscriptions(name), *newcomers])
-    *later, end = steps_after(name)
+    *later, end = steps_after(name)[played:]
     reports = [cluster.publish(later[:6]), cluster.publish(later[6:]), cluster.advance(to_microseconds(end))]
     return [[number, *row] for number, rows in enumerate(reports) for row in sorted(rows.elements(), key=str)]
 
@@ -298,10 +340,43 @@ def _upgrade(name: str, earlier: Path, state_file: Path) -> None:
     broker.save_state(state_file)
 
 
+def _continue_origin(origin: Origin, name: str, earlier: Path, folder: Path) -> None:
+    """Continue a family of the releases below `earlier` beside newcomers, and save it with its further answers."""
+    folder.mkdir(parents=True)
+    steps, newcomers = steps_after(name), newcomers_to(name)
+    broker = Broker.load(earlier / origin.index_release / name / "index.sdx", SETTINGS)
+    broker.restore_state(earlier / origin.state_release / name / origin.state_file)
+    assert not broker.register_many(newcomers).refused
+    play(broker, steps[origin.played : origin.saved_after])
+    broker.save(folder / "index.sdx")
+    broker.save_state(folder / "joins.state")
+    answers = {"broker": play(broker, steps[origin.saved_after :])}
+    if origin.has_buckets(name):
+        buckets = shutil.copytree(earlier / origin.state_release / name / "buckets", folder / "buckets")
+        cluster = restored_buckets(buckets)
+        cluster.change(subscriptions(name) + newcomers)
+        cluster.publish(steps[: origin.saved_after])
+        _save_buckets(cluster, buckets)
+        with tempfile.TemporaryDirectory() as scratch:
+            copy = shutil.copytree(buckets, Path(scratch, "copy"))
+            answers["buckets"] = resume_buckets(name, copy, newcomers, origin.saved_after)
+    write_lists(answers, folder / "expected.json")
+
+
+def _continue_origins(archive_file: Path) -> None:
+    with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryDirectory() as earlier:
+        for release in ("49b9b82", "cc5db0b"):
+            extract(_FIXTURES / release / "shared_joins/states.tar.xz", Path(earlier, release))
+        for title, origin in ORIGINS.items():
+            for name in origin.families:
+                _continue_origin(origin, name, Path(earlier), Path(scratch, name, title))
+        pack(Path(scratch), archive_file)
+
+
 def main(target: Path) -> None:
     with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryDirectory() as earlier:
-        if __version__ != "0.5.0":
-            extract(Path(__file__).parents[1] / "fixtures/49b9b82/shared_joins/states.tar.xz", Path(earlier))
+        if __version__ == "0.6.0":
+            extract(_FIXTURES / "49b9b82/shared_joins/states.tar.xz", Path(earlier))
         for name, family in FAMILIES_BY_VERSION[__version__].items():
             (folder := Path(scratch, name)).mkdir()
             broker = filled(name)
@@ -309,7 +384,7 @@ def main(target: Path) -> None:
             broker.save_state(folder / "joins.state")
             if __version__ == "0.5.0":
                 assert _sharing(broker, (folder / "joins.state").read_bytes()) == family.sharing, name
-            elif name in FAMILIES_OF_0_5:
+            elif __version__ == "0.6.0" and name in FAMILIES_OF_0_5:
                 _upgrade(name, Path(earlier, name), folder / "upgraded.state")
             answers = {"broker": play(broker, steps_after(name))}
             if name in IN_BUCKETS:
@@ -318,6 +393,8 @@ def main(target: Path) -> None:
                     answers["buckets"] = resume_buckets(name, shutil.copytree(folder / "buckets", Path(copy, "copy")))
             write_lists(answers, folder / "expected.json")
         pack(Path(scratch), target / "states.tar.xz")
+    if __version__ == "0.7.0":
+        _continue_origins(target / "upgraded.tar.xz")
 
 
 if __name__ == "__main__":
