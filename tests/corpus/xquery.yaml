@@ -1015,3 +1015,47 @@
     string-join(for $b in //b[a][@y] return $b/t, ";"): Data
     string-join(for $b in //b, $a in $b/a where $a = "Y" return $b/t, ";"): Data;Data Web
     string-join(for $b in //b where count($b/a) = count(//b[1]/a) return $b/t, ";"): Data
+
+# Short examples
+
+- name: xq-everyday-values
+  rule: Values of nodes, numbers and constructed content, on one ordinary document.
+  document: <a k="1"><b>1</b><b>07</b><c>x</c><e/></a>
+  results:
+    '//c = 7': {error: FORG0001}
+    '//b = "7"': 'false'
+    '//b[1] eq "1"': 'true'
+    'concat(//c, "y")': 'xy'
+    'count(//none + 1)': '0'
+    '"1" + 1': {error: XPTY0004}
+    'string(/a)': '107x'
+    '/a/*[3]': '<c>x</c>'
+    '1 to 3': '1 2 3'
+    '(1, 2) and true()': {error: FORG0006}
+    'for $b in //b order by number($b) descending return string($b)': '07 1'
+    '(//c | //b[1])/string()': '1 x'
+    '10 div 4': '2.5'
+    '(7 idiv 2), (-7 mod 3)': '3 -1'
+    '1.50': '1.5'
+    '0.1 + 0.2': '0.3'
+    '1e0 div 3': '0.3333333333333333'
+    '(1e0 div 0), (-1e0 div 0), (0e0 div 0)': 'INF -INF NaN'
+    '(round(2.5)), (round(-2.5))': '3 -2'
+    '99999999999999999999 + 1': '100000000000000000000'
+    '(1e0 div 0), (0e0 div 0)': 'INF NaN'
+    '<r>{1, "x", true()}</r>': '<r>1 x true</r>'
+    '<r>{1}{2}</r>': '<r>12</r>'
+    '<r>{/a/@k}</r>': '<r k="1"/>'
+    '<r k="2">{/a/@k}</r>': {error: XQDY0025}
+    '<r>{" "}<s/></r>': '<r> <s/></r>'
+    '<r>{{}}</r>': '<r>{}</r>'
+    '<r>{/}</r>': '<r><a k="1"><b>1</b><b>07</b><c>x</c><e/></a></r>'
+    '1, 2, <r/>, 3, 4': '1 2<r/>3 4'
+
+- name: xq-prefixed-root
+  rule: A name without a prefix does not select an element in a namespace.
+  document: <q:a xmlns:q="urn:q"><b/></q:a>
+  results:
+    'count(/a)': '0'
+    'count(/*:a)': '1'
+    '<z:r xmlns:z="urn:z"><z:s/></z:r>': '<z:r xmlns:z="urn:z"><z:s/></z:r>'

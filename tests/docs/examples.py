@@ -9,7 +9,7 @@
 - A warning fails the example, unless the page shows its first words. `...` does not stand for a warning.
 - Blocks of other languages, and those that begin with "# not run here", are for reading only.
 
-`python -m tests.docs.examples PAGE ...` runs pages that need Spark, in one process.
+`python -m tests.docs.examples [--release] PAGE ...` runs pages that need Spark, in one process.
 """
 
 from __future__ import annotations
@@ -34,14 +34,6 @@ from sardonyx.cli import main
 
 _BLOCK = re.compile(r"(?:^[^\n]*`([\w./-]+)`:\n\n)?^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 _SAID = re.compile(r"^\s*print\(.*\)  +# (.+)$", re.MULTILINE)
-_OLD_KEYS = re.compile(r', "document": "[^"]*", "subscription": "[^"]*"(?=}$)', re.MULTILINE)
-"""What `match --json` adds for programs of release 3cc8c1a, and pages leave out."""
-_END_OF_DRAFT = '{path: "ns:discount", type: "decimal(18,2)"}  # 1.50\n'
-_REWORDED = {
-    "capital letters count": "matching is case-sensitive",
-    _END_OF_DRAFT: _END_OF_DRAFT + '  rescued: {type: "rescued"}  # each value that no other field takes\n',
-}
-"""Messages and drafts on the pages of releases, with today's text; docs/upgrading.md says that both may change."""
 NOT_RUN = "# not run here"
 
 
@@ -76,7 +68,7 @@ def _collected_warnings() -> Iterator[list[str]]:
 def run(page: str, given: dict[str, object] | None = None, *, is_of_release: bool = False) -> int:
     """Run all examples of a page's text, in the current folder and with the `given` names; returns their number.
 
-    The page of an earlier release may get warnings that it does not show.
+    The frozen examples of a release may get warnings, since they lack the sentences that show these.
     """
     with _collected_warnings() as messages:
         count = _run_blocks(page, given, messages)
@@ -155,18 +147,16 @@ def _type(text: str) -> list[str]:
             assert program == "sardonyx", command
             result = CliRunner().invoke(main, arguments, env={"COLUMNS": "200"})
             assert result.exception is None or isinstance(result.exception, SystemExit), command
-            output = _OLD_KEYS.sub("", result.output)
+            output = result.output
         _compare(command, said, output)
         messages += _WARNING_LINE.findall(output)
     return messages
 
 
 if __name__ == "__main__":
-    for path in sys.argv[1:]:
+    is_of_release = sys.argv[1] == "--release"
+    for path in sys.argv[1 + is_of_release :]:
         content = Path(path).read_text(encoding="utf-8")
-        is_of_release = "fixtures" in Path(path).parts
-        for old, new in _REWORDED.items() if is_of_release else ():
-            content = content.replace(old, new)
         assert run(content, is_of_release=is_of_release) > 0, path
         print(f"{path}: as printed")
         for left in Path().iterdir():

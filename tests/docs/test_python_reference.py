@@ -71,16 +71,9 @@ def test_the_operators_of_a_broker_and_replays_are_described():
     assert "`together=True`" in manual.read("reference/api.md", "Broker.publish_many")
 
 
-def parsed(signature):
-    """The signature of a function or class as a definition, and that of a property as an annotated name."""
-    name, rest = re.fullmatch(r"(?:async )?([\w.]+)(.*)", signature.strip(), re.DOTALL).groups()
-    source = f"def function{rest}: ..." if rest.startswith("(") else f"attribute{rest}"
-    return name, ast.parse(source).body[0]
-
-
 @each_page
 def test_every_function_has_a_return_type(text):
-    signatures = dict(map(parsed, manual.code(text, "py")))
+    signatures = dict(manual.signatures(text))
     assert signatures
     for name, definition in signatures.items():
         is_class = name[0].isupper() and "." not in name
@@ -89,7 +82,7 @@ def test_every_function_has_a_return_type(text):
 
 @each_page
 def test_every_type_is_defined_on_its_page(text):
-    definitions = [parsed(signature)[1] for signature in manual.code(text, "py")]
+    definitions = [definition for _, definition in manual.signatures(text)]
     annotations = [
         annotation
         for definition in definitions

@@ -19,36 +19,6 @@ import pytest
 ROOT = Path(__file__).parents[2]
 PATTERNS = ("*.md", "docs/**/*.md", "upgrading/*.md", "benchmarks/*.md", "examples/**/*.md")
 PAGES = [page for pattern in PATTERNS for page in ROOT.glob(pattern)]
-NAMED_BY_RELEASES = [
-    "guides/joins.md#watch-an-error-rate",
-    "guides/profiles.md",
-    "guides/relational.md",
-    "guides/routing.md",
-    "guides/sources.md",
-    "guides/spark-cluster.md",
-    "guides/spark.md",
-    "guides/time.md",
-    "guides/transformations.md",
-    "guides/typed-columns.md",
-    "install.md",
-    "internals/how-it-works.md",
-    "internals/joins.md#counters",
-    "reference/documents.md#json",
-    "reference/documents.md#repairs",
-    "reference/service-settings.md",
-    "reference/settings.md",
-    "reference/subscriptions.md",
-    "reference/workloads.md",
-    "reference/xpath.md",
-    "reference/xpath3.md",
-    "reference/xquery.md",
-    "reference/xscl.md#exceptions-to-independence",
-    "reference/xscl.md#rules-of-time",
-    "reference/xscl.md#windows",
-    "tutorial.md",
-    "upgrading.md",
-]
-"""The pages and sections of docs/ to which the messages, help and docstrings of releases since 0.4.0 send users."""
 
 
 def without_code(text: str) -> str:
@@ -95,13 +65,6 @@ def test_the_pages_that_the_source_names_exist() -> None:
     for file, page, anchor in named:
         assert (ROOT / page).exists(), f"{file} names {page}"
         assert not anchor or anchor in anchors(ROOT / page), f"{file} names {page}#{anchor}"
-
-
-@pytest.mark.parametrize("target", NAMED_BY_RELEASES)
-def test_the_pages_that_releases_name_exist(target: str) -> None:
-    path, _, anchor = target.partition("#")
-    assert (ROOT / "docs" / path).exists()
-    assert not anchor or anchor in anchors(ROOT / "docs" / path)
 
 
 def test_the_upgrade_page_names_the_notes_of_each_older_release() -> None:

@@ -2,21 +2,21 @@
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from sardonyx import Broker, _core
 from sardonyx.errors import DynamicError, SubscriptionError
-from tests.releases.pages import frozen, versions
+from tests.releases import manual as released
 from tests.support import manual
 
-DOCS = Path(__file__).parents[2] / "docs" / "reference"
-RECENT = ("Groups, variables and names", "Copies without some parts")  # the pages of the releases lack these sections
+PAGE = "reference/xquery.md"
+TABLES = ("Values of nodes", "Numbers", "Constructed content", "Namespaces")
+TABLES += ("Groups, variables and names", "Copies without some parts")
 
 
-def section(heading: str, page: Path = DOCS / "xquery.md") -> str:
-    return manual.section(page.read_text(), heading)
+def section(heading: str) -> str:
+    return manual.read(PAGE, heading)
 
 
 def rows(text: str, *columns: str) -> Iterator[list[str]]:
@@ -34,22 +34,21 @@ def rows(text: str, *columns: str) -> Iterator[list[str]]:
 
 
 def examples() -> Iterator[tuple[str, str, str]]:
-    """Documents, queries and what they give, on today's page and those of the releases."""
+    """Documents, queries and what they give, on today's page and that of the last release."""
     ordinary = '<a k="1"><b>1</b><b>07</b><c>x</c><e/></a>'
     assert ordinary in section("Values of nodes")
     prefixed = '<q:a xmlns:q="urn:q"><b/></q:a>'
     assert prefixed in section("Namespaces")
-    for heading in ("Values of nodes", "Numbers", "Constructed content", "Namespaces", *RECENT):
+    for heading in TABLES:
         document = prefixed if heading == "Namespaces" else ordinary
-        pages = [DOCS / "xquery.md"] if heading in RECENT else versions("xquery.md")
-        tables = "\n\n".join(section(heading, page) for page in pages)
+        tables = f"{section(heading)}\n{released.read(PAGE, heading)}"
         for example, gives in dict.fromkeys(map(tuple, rows(tables, "example", "gives"))):
             queries = example.strip("`").split("`, `")
             yield document, ", ".join(f"({query})" for query in queries) if queries[1:] else queries[0], gives
 
 
 def test_tables_of_xquery_are_found() -> None:
-    assert len(list(examples())) > 45
+    assert len(list(examples())) > 35
 
 
 @pytest.mark.parametrize(("document", "query", "said"), list(examples()))
@@ -80,12 +79,19 @@ def test_refusals(kind: str, query: str) -> None:
     assert caught.value.kind == kind
 
 
-WIDENED = {"data()", "string-join(1)", "round(1, 1)"}
-"""Calls that XPath 3.1 has added to the functions of the release."""
+SIGNATURES = """
+true() false() not(x) boolean(x) string(x?) concat(x, y, ...) string-join(x, separator?) substring(x, start, length?)
+substring-before(x, y) substring-after(x, y) contains(x, y) starts-with(x, y) ends-with(x, y) string-length(x?)
+normalize-space(x?) lower-case(x) upper-case(x) translate(x, from, to) compare(x, y) number(x?) abs(x) ceiling(x)
+floor(x) round(x, precision?) sum(x, zero?) avg(x) min(x) max(x) count(x) empty(x) exists(x) distinct-values(x)
+index-of(x, y) reverse(x) subsequence(x, start, length?) unordered(x) zero-or-one(x) one-or-more(x) exactly-one(x)
+data(x?) name(x?) local-name(x?) namespace-uri(x?) root(x?) position() last() xs:string(x) xs:boolean(x) xs:integer(x)
+xs:decimal(x) xs:double(x)
+"""
 
 
-def test_functions_take_the_arguments_that_the_release_says() -> None:
-    calls = re.findall(r"`([\w:-]+)\(([^)]*)\)`", section("Functions", frozen("f61aa92", "xquery.md")))
+def test_functions_take_the_arguments_of_their_signatures() -> None:
+    calls = re.findall(r"([\w:-]+)\(([^)]*)\)", SIGNATURES)
     assert len(calls) == 51
     for name, parameters in calls:
         given = [one for one in parameters.split(", ") if one and one != "..."]
@@ -94,9 +100,7 @@ def test_functions_take_the_arguments_that_the_release_says() -> None:
             _register(f"count(//a/{name}({', '.join(['.'] * count)}))")
         for wrong in [least - 1, *([] if parameters.endswith("...") else [len(given) + 1])]:
             query = f"{name}({', '.join(['1'] * wrong)})"
-            if query in WIDENED:
-                _register(query)
-            elif wrong >= 0:
+            if wrong >= 0:
                 with pytest.raises(SubscriptionError) as caught:
                     _register(query)
                 is_collation = wrong > least and "collation" in caught.value.message

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -15,37 +14,14 @@ from sardonyx.cli import main
 from sardonyx.store import Store
 from tests.support import manual
 from tests.support.databases import sql
+from tests.support.drivers.sql_examples import follow_in_database
 
 
-def test_examples(database: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_examples(database: str, tmp_path: Path) -> None:
     """Every block runs in a database in use, in the order of the pages, and gives what they show."""
     page = manual.read("guides/relational.md") + manual.read("guides/relational-operations.md")
     page = page.replace(manual.section(page, "Match in SQL from Python"), "")  # it runs in tests/docs/test_pages.py
-    blocks = re.findall(r"```(\w+)\n(.*?)```|^    sardonyx (relational [^\n]*)$", page, re.DOTALL | re.MULTILINE)
-    printed = ""
-    files = iter(("rules.csv", "summaries.csv"))
-    ran = 0
-    for language, text, command in blocks:
-        if command:
-            arguments = command.replace("postgresql://localhost/shop", database).split()
-            arguments = [str(tmp_path / each) if each.endswith(".csv") else each for each in arguments]
-            done = CliRunner().invoke(main, arguments)
-            assert done.exit_code == 0, done.output
-            assert ("is installed" in done.stderr) == ("install" in arguments)
-        elif text.startswith("id,query"):
-            (tmp_path / next(files)).write_text(text)
-            continue
-        elif language == "sql":
-            rows = sql(database, *re.split(r";\n+(?=CREATE|INSERT|SELECT)", text))
-            printed = "".join(" | ".join(map(str, row)) + "\n" for row in rows)
-        elif language == "text":
-            assert printed == text
-        elif language == "python":
-            capsys.readouterr()
-            exec(text.replace("postgresql://localhost/shop", database), {})
-            assert capsys.readouterr().out == "o1 big-orders\no1 swiss-orders\no2 books\n"
-        ran += 1
-    assert ran == 18
+    assert follow_in_database(page, database, tmp_path) == (18, "o1 big-orders\no1 swiss-orders\no2 books\n")
 
     # The view that compares documents with another table.
     sql(

@@ -1,5 +1,6 @@
 """Reads the pages of docs/, for the tests that run their examples."""
 
+import ast
 import re
 from pathlib import Path
 
@@ -37,3 +38,13 @@ def blocks(text: str) -> list[tuple[str, str]]:
 def code(text: str, language: str) -> list[str]:
     """The contents of the fenced blocks of one language."""
     return [content for found, content in blocks(text) if found == language]
+
+
+def signatures(text: str) -> list[tuple[str, ast.stmt]]:
+    """The names of a reference page: a function or class with its definition, and a property with its annotation."""
+    found = []
+    for signature in code(text, "py"):
+        name, rest = re.fullmatch(r"(?:async )?([\w.]+)(.*)", signature.strip(), re.DOTALL).groups()
+        source = f"def function{rest}: ..." if rest.startswith("(") else f"attribute{rest}"
+        found.append((name, ast.parse(source).body[0]))
+    return found

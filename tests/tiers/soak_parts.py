@@ -13,7 +13,8 @@ PARTS = {
     "join-buckets": ["tests/property/test_join_bucket"],
     "join-busy-keys": ["tests/property/test_join_busy_chains.py", "tests/property/test_join_hot_keys.py"],
     "sql": ["tests/relational/"],
-    "spark": ["tests/spark/", "tests/releases/test_page_commands.py::test_command_on_spark"],
+    "spark": ["tests/spark/", "tests/releases/test_manual_commands.py::test_command_on_spark"],
+    "spark-manual": ["tests/releases/test_manual.py::test_examples_on_spark"],
     "spark-example": ["tests/spark/test_stream_example.py"],
     "spark-kills": ["tests/spark/streams/test_exactly_once.py"],
     # A lost shuffle file makes Spark drop its local executor, which ends the shared JVM ten minutes later.
