@@ -10,10 +10,16 @@ import pytest
 from sardonyx import Broker, Subscription
 from tests.releases.archives import extract
 from tests.releases.writers import deadlines, late_replies
-from tests.releases.writers.deadlines import QUERIES, SINCE_0_4, SINCE_0_6, Step, play
+from tests.releases.writers.deadlines import PLAIN_WINDOWS, QUERIES, SINCE_0_4, SINCE_0_6, Step, play
 
 FIXTURES = Path(__file__).with_name("fixtures")
-FORMATS = {"65502f1": b"SDXJOIN4", "be2618e": b"SDXJOIN5", "49b9b82": b"SDXJOIN6", "cc5db0b": b"SDXJOIN7"}
+FORMATS = {
+    "65502f1": b"SDXJOIN4",
+    "be2618e": b"SDXJOIN5",
+    "49b9b82": b"SDXJOIN6",
+    "cc5db0b": b"SDXJOIN7",
+    "30c70b4": b"SDXJOIN8",
+}
 EXPECTED = {release: json.loads((FIXTURES / release / "deadlines/expected.json").read_text()) for release in FORMATS}
 # This total may lack a refused document. The release said so only in a dead letter, and now the total is marked too.
 EXPECTED["be2618e"]["undecided"][1][-1] = "unread_input"
@@ -24,9 +30,11 @@ for recorded in (EXPECTED[release] for release in ("65502f1", "be2618e", "49b9b8
     ]
 SCENARIOS = deadlines.ALL_SCENARIOS
 
-each_scenario = pytest.mark.parametrize(
-    ("release", "name"), [(release, name) for release in FORMATS for name in EXPECTED[release]]
-)
+CASES = [(release, name) for release in FORMATS for name in EXPECTED[release]]
+LOSES_NOTES = ("30c70b4", "forms, keyless totals and names")
+"""Two of its joins read the same texts with `sx:mentions`, one on the left and one on the right."""
+
+each_scenario = pytest.mark.parametrize(("release", "name"), CASES)
 
 
 @pytest.fixture
@@ -43,13 +51,22 @@ def answers(broker: Broker, steps: list[Step], release: str) -> list[list[Any]]:
 @each_scenario
 def test_a_state_continues_with_its_index(release: str, name: str, state: Path) -> None:
     settings, _, after = SCENARIOS[name]
-    assert state.read_bytes().startswith(FORMATS[release])
+    content = state.read_bytes()
+    if content.startswith(b"SDXJOINZ"):  # a line with the time zones
+        content = content.partition(b"\n")[2]
+    assert content.startswith(FORMATS[release])
     broker = Broker.load(state.with_suffix(".sdx"), settings)
     broker.restore_state(state)
     assert answers(broker, after, release) == EXPECTED[release][name]
 
 
-@each_scenario
+@pytest.mark.parametrize(
+    ("release", "name"),
+    [
+        pytest.param(*case, marks=pytest.mark.xfail(case == LOSES_NOTES, reason="another order loses stored texts"))
+        for case in CASES
+    ],
+)
 def test_a_state_continues_when_registered_and_saved_again(release: str, name: str, state: Path) -> None:
     settings, before, after = SCENARIOS[name]
     broker = Broker(settings)
@@ -83,6 +100,7 @@ def test_a_replay_of_all_documents_gives_the_ids_of_the_release(release: str, na
         ("65502f1", "in order", QUERIES),
         ("be2618e", "quiet periods and averages", SINCE_0_4),
         ("cc5db0b", "forms, keyless totals and names", SINCE_0_6),
+        ("30c70b4", "plain windows", PLAIN_WINDOWS),
     ],
 )
 def test_every_join_of_the_fixture_depends_on_the_state(release: str, name: str, queries: dict[str, str]) -> None:
@@ -91,8 +109,24 @@ def test_every_join_of_the_fixture_depends_on_the_state(release: str, name: str,
     without_state = answers(broker, after, release)
     with_state = EXPECTED[release][name]
     missed = {row[1] for row in with_state if row not in without_state}
-    unsuppressed = {row[1] for row in without_state if row not in with_state and "QUIET" in queries.get(row[1], "")}
+    suppressing = {join for join, query in queries.items() if "QUIET" in query or "NOT PRECEDED BY" in query}
+    unsuppressed = {row[1] for row in without_state if row not in with_state} & suppressing
     assert missed | unsuppressed >= queries.keys()
+
+
+@pytest.mark.parametrize("name", deadlines.SCENARIOS_SINCE_0_7)
+@pytest.mark.parametrize("release", ["30c70b4"])
+def test_nothing_that_the_release_has_reported_is_reported_again(release: str, name: str, state: Path) -> None:
+    """Even if all documents are sent again."""
+    settings, before, after = SCENARIOS[name]
+    broker = Broker.load(state.with_suffix(".sdx"), settings)
+    broker.restore_state(state)
+    again = [step for step in before if not isinstance(step, Subscription)]
+    found = play(broker, again + after)
+    reported = json.loads((FIXTURES / release / "deadlines/reported.json").read_text())[name]
+    notification_ids = [row[3] for row in reported + found if row[1]]
+    assert len(notification_ids) == len(set(notification_ids))
+    assert set(notification_ids) >= {row[3] for row in EXPECTED[release][name] if row[1]} != set()
 
 
 def test_a_late_reply_that_the_release_did_not_count_still_marks_its_absence() -> None:

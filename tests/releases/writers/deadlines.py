@@ -1,6 +1,8 @@
 """Saves join states with open deadlines and totals, and how the release continues from them.
 
 In the repository's root, with the Python of the release: `python -m tests.releases.writers.deadlines FOLDER`.
+
+For the scenarios that release 0.7.0 has added, `reported.json` has the notifications from before the state was saved.
 """
 
 import sys
@@ -10,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, PublishReport, Subscription
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, PublishReport, Subscription, __version__
 from tests.releases.archives import pack, write_lists
 
 START = datetime(2025, 5, 1, tzinfo=UTC)
@@ -236,7 +238,117 @@ SCENARIOS_SINCE_0_6 = {
         [at(12.5), *BATCHES_SINCE_0_6[3]],
     ),
 }
-ALL_SCENARIOS = SCENARIOS | SCENARIOS_SINCE_0_4 | SCENARIOS_SINCE_0_6
+
+
+def moment(time: str) -> datetime:
+    return datetime.fromisoformat(f"{START.date()}T{time}Z")
+
+
+def timed(name: str, time: str, **children: Any) -> Document:
+    """An `event` at a time of the first day. It also states that time, without a zone, in the child `at`."""
+    document = event(name, 0, **children, at=f"{START.date()}T{time}")
+    return replace(document, document_id=document.document_id.removesuffix("0") + time, timestamp=moment(time))
+
+
+def with_local_times(documents: list[Document]) -> list[Document]:
+    return [replace(document, timestamp=None) for document in documents]
+
+
+PLAIN_WINDOWS = {
+    "shipped": "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]",
+    "unshipped": "/order[id->a] NOT FOLLOWED BY{a = b, 1 h} /ship[id->b]",
+    "unordered": "/ship[id->a] NOT PRECEDED BY{a = b, 1 h} /order[id->b]",
+    "silent": "/beat[id->a] NOT FOLLOWED BY{a = b, 10 min} /beat[id->b]",
+    "gap": "/beat[id->a][n->p] NOT FOLLOWED BY{a = b WHERE q = p + 1, 10 min} /beat[id->b][n->q]",
+    "next beat": "/beat[id->a] NEXT{a = b, 10 min} /beat[id->b]",
+    "busy": "/order[shop->s] GROUP{s, 1 h} HAVING count() >= 3",
+    "first of an hour": "/order[shop->s] QUIET{s, 1 h}",
+    "redacted": "SELECT <r>{sx:without($o, $o/card)}</r> FROM /order->o[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]",
+    "unpaid": "/order[reference->r] NOT FOLLOWED BY{sx:reference(r) = sx:reference(t), 1 h} /pay[reference->t]",
+}
+"""Joins as users write them, without a lower bound in their windows."""
+LAST_MINUTE = [
+    timed("order", "09:59:40", id=4, shop="a", card=4444, reference="RF-0004"),
+    timed("beat", "09:59:50", id="pump", n=3),
+    timed("ship", "10:00:05", id=9),
+    timed("order", "10:00:20", id=5, shop="a"),
+    timed("beat", "10:00:30", id="fan", n=1),
+]
+"""Each of the absences, totals, quiet periods and `NEXT` has reported in this minute."""
+MINUTE_BATCHES = [
+    [
+        timed("order", "09:00:00", id=1, shop="b", reference="RF-0001"),
+        timed("order", "09:00:45", id=2, shop="b", reference="RF-0002"),
+        timed("order", "09:30:00", id=3, shop="c", card=3333, reference="RF-0003"),
+        timed("order", "09:40:00", id=7, shop="a"),
+        timed("beat", "09:50:10", id="pump", n=1),
+        timed("beat", "09:50:15", id="valve", n=1),
+    ],
+    LAST_MINUTE,
+    [
+        timed("ship", "10:00:50", id=4),
+        timed("beat", "10:01:00", id="pump", n=4),
+        timed("order", "10:02:00", id=6, shop="c"),
+        timed("pay", "10:03:00", id=1, reference="rf 0003"),
+        timed("order", "10:04:00", id=8, shop="c"),
+        timed("ship", "10:20:00", id=3),
+        timed("ship", "10:21:00", id=10),
+        timed("memo", "12:00:00", id=1),
+        timed("beat", "12:00:01", id="end", n=1),
+    ],
+]
+"""The state is saved after the second batch. The deadlines of order 2 are then 15 seconds away."""
+_UNTIL_SAVED = MINUTE_BATCHES[0] + LAST_MINUTE
+_END = moment("13:00:00")
+LOCAL_TIMES = {"timestamps": {"shop": "/*/at"}}
+SCENARIOS_SINCE_0_7 = {
+    "plain windows": Scenario(BrokerSettings(), [*joins(PLAIN_WINDOWS), *_UNTIL_SAVED], [*MINUTE_BATCHES[2], _END]),
+    "the last minute again": Scenario(
+        BrokerSettings(), [*joins(PLAIN_WINDOWS), *_UNTIL_SAVED], [*LAST_MINUTE, *MINUTE_BATCHES[2], _END]
+    ),
+    # An advance has reported deadlines that the watermark has not reached.
+    "advanced": Scenario(
+        BrokerSettings(),
+        [*joins(PLAIN_WINDOWS), *_UNTIL_SAVED, moment("10:00:48")],
+        [moment("10:00:48"), *MINUTE_BATCHES[2], _END],
+    ),
+    "local times": Scenario(
+        BrokerSettings(joins=JoinSettings(**LOCAL_TIMES)),
+        [*joins(PLAIN_WINDOWS), *with_local_times(_UNTIL_SAVED)],
+        [*with_local_times(MINUTE_BATCHES[2]), _END],
+    ),
+    "local times with a zone": Scenario(
+        BrokerSettings(joins=JoinSettings(**LOCAL_TIMES, time_zone="Europe/Berlin")),
+        [*joins(PLAIN_WINDOWS), *with_local_times(_UNTIL_SAVED)],
+        [*with_local_times(MINUTE_BATCHES[2]), _END],
+    ),
+    # Shipment 1 is saved with its order, and shipment 2 comes after the restart.
+    "replies in the second of their requests": Scenario(
+        BrokerSettings(),
+        [
+            *joins(PLAIN_WINDOWS),
+            *(timed(name, "09:00:00", id=1) for name in ("order", "ship")),
+            *(timed("beat", "09:00:10", n=number, id="pump") for number in (1, 2)),
+            timed("order", "09:00:30", id=2),
+        ],
+        [timed("ship", "09:00:30", id=2), _END],
+    ),
+    # The joins name no stream, and the stream `office` has none of their documents.
+    "an unrelated stream": Scenario(
+        BrokerSettings(),
+        [*joins(PLAIN_WINDOWS), *_UNTIL_SAVED, replace(timed("memo", "10:00:47", id=2), stream="office")],
+        [*MINUTE_BATCHES[2], _END],
+    ),
+}
+"""With the default settings, apart from the places and zones of times."""
+ALL_SCENARIOS = SCENARIOS | SCENARIOS_SINCE_0_4 | SCENARIOS_SINCE_0_6 | SCENARIOS_SINCE_0_7
+SCENARIOS_BY_VERSION = {
+    "0.3.0": SCENARIOS,
+    "0.4.0": SCENARIOS | SCENARIOS_SINCE_0_4,
+    "0.5.0": SCENARIOS | SCENARIOS_SINCE_0_4,
+    "0.6.0": SCENARIOS | SCENARIOS_SINCE_0_4 | SCENARIOS_SINCE_0_6,
+    "0.7.0": ALL_SCENARIOS,
+}
 
 
 def rows_of(report: PublishReport) -> list[list[Any]]:
@@ -263,16 +375,18 @@ def play(broker: Broker, steps: list[Step]) -> list[list[Any]]:
 
 
 def main(target: Path) -> None:
-    expected = {}
+    expected, reported = {}, {}
     with tempfile.TemporaryDirectory() as folder:
-        for name, (settings, before, after) in ALL_SCENARIOS.items():
+        for name, (settings, before, after) in SCENARIOS_BY_VERSION[__version__].items():
             broker = Broker(settings)
-            play(broker, before)
+            reported[name] = play(broker, before)
             broker.save(Path(folder, f"{name}.sdx"))
             broker.save_state(Path(folder, f"{name}.state"))
             expected[name] = play(broker, after)
         pack(Path(folder), target / "states.tar.xz")
     write_lists(expected, target / "expected.json")
+    if __version__ == "0.7.0":
+        write_lists({name: reported[name] for name in SCENARIOS_SINCE_0_7}, target / "reported.json")
 
 
 if __name__ == "__main__":
