@@ -394,15 +394,13 @@ def test_words_and_constants_get_a_warning_and_the_offer_of_a_search(operator):
         assert "hint offer" not in operator.ask("POST", "/try", data={"query": query}).text
 
 
-@pytest.mark.parametrize(
-    ("words", "has_option"),
-    [
-        *((words, True) for words in ("pyth*", "東京", "rain -とうきょう", '"関東、京都"', "กรุงเทพ")),
-        *((words, False) for words in ("python", "py*on", "café", "현대", "東 OR 京", "東 京")),
-    ],
-)
-def test_an_alert_has_the_option_only_where_it_matters(words, has_option):
-    assert ("'prefixes'" in Formats.of(None).subscription("a", words, False, None).query) == has_option
+def test_saving_an_alert_again_finds_it_without_the_option(operator):
+    old = Formats.of(Profile.load("rss")).subscription("flood", "flood", False, "news", has_prefixes=False)
+    operator.subscribe("flood", old.query, namespaces=old.namespaces, stream="news")
+    send(operator, **shown(operator, "flood") | {"changes": "", "name": ""})
+    operator.publish_many("news", {"a": rss(item("a", "Flood"))})
+    assert operator.told("flood") == ["a"]
+    assert [known["subscription_id"] for known in operator.get("/v1/subscriptions")] == ["flood"]
 
 
 def test_only_a_new_alert_heeds_punctuation_in_scripts_without_spaces(operator):

@@ -188,9 +188,12 @@ def _name_for(
         raise InvalidFieldError(f"an alert cannot be called {given!r}; begin its name with a letter")
     for name in [given] if given else _numbered(name_of_words(words), " "):
         known = account.subscription(name)
-        if known is None or replace(known, suspended_at=None).is_the_same(
-            alert.subscription(account, name), wishes, delay
-        ):
+        if known is None:
+            return name
+        wanted = alert.subscription(account, name)
+        if (saved := alert_of(account, known)) is not None and saved.subscription(account, name) == wanted:
+            wanted = known.subscription  # its query may spell the same search differently
+        if replace(known, suspended_at=None).is_the_same(wanted, wishes, delay):
             return name
     raise InvalidFieldError(f"there is a subscription {given!r} already; change that one, or choose another name")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from sardonyx._core import search_habit, search_needs_option, search_spans
+from sardonyx._core import search_habit, search_spans
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Language, Subscription
@@ -105,11 +105,9 @@ class Formats:
         Saved alerts may lack the option `prefixes`, or have the `language` xpath3.
 
         >>> Formats.of(Profile.load("cap")).subscription("a", "storm", True, None).query
-        "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm')]"
+        "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm', 'prefixes')]"
         """
-        arguments = literal(words, language)
-        # Sites of release 0.3.0 cannot read the option, so it is left out where it changes nothing.
-        arguments += ", 'prefixes'" if has_prefixes and search_needs_option(words) else ""
+        arguments = literal(words, language) + (", 'prefixes'" if has_prefixes else "")
         query = "\n| ".join(
             f"{each.within}[sx:search({each.title if only_title else each.text}, {arguments})]"
             for each in self.searches
