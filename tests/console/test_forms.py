@@ -16,7 +16,7 @@ from fastapi.testclient import TestClient
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings, create_app, outgoing
 from sardonyx.store import tables
-from tests.releases.pages import label, versions
+from tests.support import manual
 
 STORM = Profile.load("cap").sample("storm.xml")
 SEVERE = "//cap:info[cap:severity = 'Severe']"
@@ -243,11 +243,8 @@ def test_a_paused_endpoint_is_on_the_first_page(browser: TestClient, service: Se
     browser.post("/endpoints/away/remove")
 
 
-@pytest.mark.parametrize("guide", versions("public-alerts.md"), ids=label)
-def test_the_receiver_of_the_guide_takes_what_is_sent(
-    browser: TestClient, service: Service, guide: Path, tmp_path: Path
-) -> None:
-    page = guide.read_text()
+def test_the_receiver_of_the_guide_takes_what_is_sent(browser: TestClient, service: Service, tmp_path: Path) -> None:
+    page = manual.read("guides/public-alerts.md")
     code = re.search(r"```python\n(.*?)```", page, re.DOTALL)
     settings = re.search(r"```yaml\n(.*?)```", page, re.DOTALL)
     assert code is not None

@@ -21,7 +21,7 @@ DEADLY = """
 import os, signal, sys
 from sardonyx.cli import main
 from sardonyx.kafka import clients
-from sardonyx.spark import routing
+from sardonyx.spark.sites import runner
 
 made = clients.producer
 
@@ -44,7 +44,7 @@ def producer(cluster, name, **more):
     return Deadly(made(cluster, name, **more)) if name.endswith("spark") else made(cluster, name, **more)
 
 clients.producer = producer
-routing.AT_ONCE_BYTES = {room}
+runner.AT_ONCE_BYTES = {room}
 main(["route", "run", *sys.argv[1:]])
 """
 
@@ -192,9 +192,9 @@ def test_retention_passes_the_checkpoint(cluster: tuple[str, kafka.Line], tmp_pa
 OFTEN = """
 import sys
 from sardonyx.cli import main
-from sardonyx.spark import routing
+from sardonyx.spark.sites import runner
 
-routing.REFRESH_S = 2
+runner.REFRESH_S = 2
 main(["route", "run", *sys.argv[1:]])
 """
 
