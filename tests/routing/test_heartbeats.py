@@ -1,5 +1,6 @@
 """Watermarks travel outwards and acknowledgements back; a site trusts only what its own router has learned."""
 
+import json
 import random
 import time
 from dataclasses import replace
@@ -7,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from sardonyx.routing import Sites
-from sardonyx.routing.heartbeats import Heartbeat, Watermark, outdated_sites
+from sardonyx.routing.heartbeats import Heartbeat, Watermark
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.admin.propagation import End, Propagation
 from sardonyx.routing.kafka.control.announcements import Announcements, state_key
@@ -40,19 +41,18 @@ def test_a_stopped_site_hides_exactly_the_sites_behind_it(seed):
         assert last[site].acknowledged(site, sites) == expected
 
 
-@pytest.mark.parametrize("seed", range(30))
-def test_every_site_learns_of_an_outdated_site_and_of_its_upgrade(seed):
-    pick = random.Random(seed)
-    sites, old = Sites(random_links(pick)), pick.choice(NAMES)
-    last = dict.fromkeys(NAMES, Heartbeat(0, sites.fingerprint, outdated=()))
-    for running, expected in ((NAMES.replace(old, ""), (old,)), (NAMES, ())):
-        last[old] = Heartbeat(0, sites.fingerprint)
-        for site in running * len(NAMES):
-            heard = {name: last[name] for name in sites.neighbours[site]}
-            outdated = outdated_sites(site, sites, last[site].outdated or (), heard)
-            last[site] = Heartbeat.from_bytes(replace(last[site], outdated=outdated).to_bytes())
-        assert {last[site].outdated for site in running} == {expected}
-        assert {outdated_sites(site, sites, last[site].outdated, {}) for site in running} == {expected}, "an outage"
+def test_a_heartbeat_lists_no_outdated_site():
+    """Sites of 0.7.0 ask for whole documents beside a site whose heartbeat lacks the list."""
+    assert json.loads(Heartbeat(1, LINKS).to_bytes())["outdated"] == []
+
+
+def test_an_outdated_site_counts_as_silent():
+    written = json.loads(Heartbeat(1, LINKS, {"a": Watermark(1, 9), "b": Watermark(1, 3)}).to_bytes())
+    assert not Heartbeat.from_bytes(json.dumps(written).encode()).stale("a", PAIR.sites, 1, 5)
+    naming = Heartbeat.from_bytes(json.dumps(written | {"outdated": ["b"]}).encode())
+    assert naming.stale("a", PAIR.sites, 1, 5) == {"b"}
+    del written["outdated"]
+    assert Heartbeat.from_bytes(json.dumps(written).encode()) is None
 
 
 def test_the_slowest_worker_counts():

@@ -1,4 +1,4 @@
-"""Routers of earlier releases, built from the git history, stand anywhere among routers that run constructors."""
+"""Routers of the last release, built from the git history, stand anywhere among routers that run constructors."""
 
 from __future__ import annotations
 
@@ -7,18 +7,16 @@ import subprocess
 import sys
 from collections import Counter
 from contextlib import ExitStack
-from itertools import permutations
 
 import pytest
 
-from sardonyx import Broker, Subscription
+from sardonyx import Subscription
 from sardonyx.routing.parts import Part
 from sardonyx.subscriptions import tabular
 from tests.routing.hops import told_by
-from tests.routing.orders import of, orders
 from tests.routing.worlds import Constructing, World
 from tests.support.generators.pick import RandomPick
-from tests.support.release_build import built
+from tests.support.release_build import LAST_RELEASE, built
 
 LINKS = [("a", "b"), ("b", "c"), ("c", "d"), ("b", "e")]
 ROUTERS = """
@@ -39,9 +37,6 @@ def start(site, links, table):
     routers[site].broker.register_many(table)
     return Interests.of(site, 1, table).queries
 
-def is_subscribed(site):
-    return site in routers[site].broker
-
 def learn(site, other, queries):
     routers[site].learn(Interests(other, 1, queries))
 
@@ -58,10 +53,9 @@ while sys.stdin.buffer.peek():
 
 
 @pytest.fixture
-def processes(request):
-    """One with the routers of a release, by default 9a070ee, and one with those of today."""
-    release = getattr(request, "param", "9a070ee")
-    commands = [[sys.executable, "-c", ROUTERS, *path] for path in ([str(built(release))], [])]
+def processes():
+    """One with the routers of the release, and one with those of today."""
+    commands = [[sys.executable, "-c", ROUTERS, *path] for path in ([str(built(LAST_RELEASE))], [])]
     with ExitStack() as stack:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         yield [stack.enter_context(subprocess.Popen(command, **pipes)) for command in commands]
@@ -86,9 +80,7 @@ def test_as_one_broker(processes):
             queries = [pick.of(world.families).query() for _ in range(pick.below(2))]
             own = [Subscription(site, query, "xquery", world.namespaces) for query in queries]
             interests[site] = _call(process, "start", site, LINKS, tabular.table_of(own))
-            # The release refuses newer syntax, such as `group by`, but must still pass on what other sites want.
-            if process is new or _call(process, "is_subscribed", site):
-                world.one.register_many(own)
+            world.one.register_many(own)
         for site, process in sites.items():
             for other in sites.keys() - {site}:
                 _call(process, "learn", site, other, interests[other])
@@ -106,32 +98,3 @@ def test_as_one_broker(processes):
                         seen["answers"] += sites[site] is old and bool(header and Part.read(header).steps)
             assert told == told_by(world.one, [document]), (number, root, document, world.shown())
     assert len(seen) == 3 and min(seen.values()) > 10, seen
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(2400)
-@pytest.mark.parametrize("processes", ["cc5db0b"], indirect=True)
-def test_a_release_that_lacks_a_function_leaves_its_step_to_the_next_site(processes):
-    old, new = processes
-    subscription = Subscription("c", of(2, "sx:without($o, $o/note)"), "xquery")
-    document = orders()
-    broker = Broker()
-    broker.register(subscription)
-    for old_site, links_with_note in {"a": ["link.b"], "b": []}.items():
-        sites = {site: old if site == old_site else new for site in "abc"}
-        interests = {}
-        for site, process in sites.items():
-            own = tabular.table_of([subscription] if site == "c" else [])
-            interests[site] = _call(process, "start", site, LINKS[:2], own)
-        for site, other in permutations(sites, 2):
-            _call(sites[site], "learn", site, other, interests[other])
-        payload = document.payload
-        header = None
-        carried = {}
-        for site in "ab":
-            ((topic, payload, header),) = _call(sites[site], "route", site, payload, document.arrival, "a", header)
-            assert header, "no site falls back to the whole document"
-            carried[topic] = payload
-        records = _call(new, "route", "c", payload, document.arrival, "a", header)
-        assert Counter(value for topic, value, _ in records if topic != "matched") == told_by(broker, [document])
-        assert [topic for topic, value in carried.items() if b"much text" in value] == links_with_note

@@ -97,7 +97,7 @@ def test_prefixes_streams_and_ignored_namespaces_remain() -> None:
         assert broker.match_batch([payload] * 2, streams=["s", None]).ids() == [["bound", "ignoring"], ["ignoring"]]
 
 
-def test_an_earlier_release_relays_the_sharper_filter_and_reads_the_other() -> None:
+def test_a_site_that_cannot_read_the_sharper_filter_uses_the_other() -> None:
     own, here = OwnInterests("oslo"), Announcements()
     own.change(pa.table({"subscription_id": ["1"], "query": ["/m[ends-with(t, 'x')]"]}))
     records = own.records(Announcement(1, own.digests))

@@ -65,7 +65,7 @@ def test_the_document_node_needs_the_whole_document() -> None:
     ],
 )
 def test_routing_filters_do_not_call_the_function(query: str) -> None:
-    """Sites of earlier releases must be able to compile them."""
+    """They stay within XPath 1.0, and need not copy the document."""
     (row,) = conditions(tabular.table_of([Subscription("q", query, "xquery")])).to_pylist()
     assert row["query"].startswith("/a") or row["query"].startswith("(/a")
     assert "without" not in f"{row['query']} {row['sharper']}"

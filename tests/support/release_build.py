@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.support.maven import CACHE
 
+LAST_RELEASE = "30c70b4"
 _REPOSITORY = Path(__file__).parents[2]
 
 

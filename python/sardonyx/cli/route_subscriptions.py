@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Container
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -98,7 +97,6 @@ def subscribe(
                 common.warn(
                     f"no worker of {site} is running. Unless it runs on Spark, nobody is notified until one does"
                 )
-            _warn_of_edits(settings.at(site), broker)
         if broker.index.joins:
             joins = [name for name in broker if broker[name].language == "xscl"]
             common.warn(f"joins run only where the site runs on Spark (route run --spark): {', '.join(joins[:10])}")
@@ -110,26 +108,6 @@ def subscribe(
     deadline = time.monotonic() + timeout
     in_force = [_await(settings.at(site), deadline, wait) for site in registered if wait or timeout]
     context.exit(codes.FAILED if wait and not all(in_force) else codes.REFUSED if refused else codes.FOUND)
-
-
-def _warn_of_edits(settings: SiteSettings, names: Container[str]) -> None:
-    """A site asks for no projections while another one is outdated, but earlier projections may still wait there."""
-    from sardonyx.kafka.clients import KafkaException
-    from sardonyx.routing.kafka.admin.propagation import outdated_transit_sites
-    from sardonyx.routing.kafka.admin.state import edited_transformations
-
-    try:
-        outdated = outdated_transit_sites(settings)
-        edited = edited_transformations(settings, names) if outdated else []
-    except KafkaException as error:
-        common.warn(f"cannot tell which versions the sites beside {settings.site} run: {error.args[0].str()}")
-        return
-    if edited:
-        common.warn(
-            f"{common.counted(len(edited), 'transformation')} edited, such as {edited[0]!r}, while "
-            f"{', '.join(outdated)} may run a version before 0.4. If projections from before the upgrade of "
-            f"{settings.site} still wait to pass there, they may give no result: publish those documents again"
-        )
 
 
 def _await(settings: SiteSettings, deadline: float, is_strict: bool) -> bool:
@@ -163,7 +141,7 @@ def _await(settings: SiteSettings, deadline: float, is_strict: bool) -> bool:
     consequence = "Until they are, they may miss documents"
     if not is_strict and time.monotonic() < deadline and settings.stale_after_seconds is not None:
         consequence = "Meanwhile all documents are kept for them"
-        consequence += ", except by sites that run a version before 0.3, or other `links`" if found.unheard else ""
+        consequence += ", except by sites that run with other `links`" if found.unheard else ""
     elif is_strict:
         consequence = "They stay registered; `sardonyx route check` names the cause"
     common.warn(

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from sardonyx.routing.sites import Sites
 
-__all__ = ["INTERVAL_S", "UNKNOWN", "Heartbeat", "Watermark", "expiry", "outdated_sites"]
+__all__ = ["INTERVAL_S", "UNKNOWN", "Heartbeat", "Watermark", "expiry"]
 
 INTERVAL_S = 1.0
 """The time between the heartbeats of a site, unless it has news."""
@@ -59,25 +59,26 @@ class Heartbeat:
     """Of the sender's topic `registrations`."""
     on_spark: bool = False
     """Whether the site runs on Spark, so that its consumer group has no members."""
-    outdated: tuple[str, ...] | None = None
-    """On each path, the first site that runs a version before 0.4. None if the sender does, or is a worker.
-
-    It is not in the announcements, since a downgraded site would not replace its own."""
 
     def to_bytes(self) -> bytes:
-        """As a record's value."""
-        return json.dumps(asdict(self), separators=(",", ":")).encode()
+        """As a record's value. Readers require the field `outdated`, see `from_bytes`."""
+        return json.dumps(asdict(self) | {"outdated": []}, separators=(",", ":")).encode()
 
     @classmethod
     def from_bytes(cls, value: bytes | None) -> Heartbeat | None:
-        """Of a record's value; None if that is no heartbeat, so that its sender counts as silent."""
+        """Of a record's value; None if that is no heartbeat, so that its sender counts as silent.
+
+        The field `outdated` lists the sites with which this one cannot work: those before release 0.4, which do not
+        write the field. They count as silent too, so they get whole documents, and are named in warnings.
+        """
         try:
             given = json.loads(value or b"")
             marks = {site: Watermark(float(mark[0]), int(mark[1])) for site, mark in given["watermarks"].items()}
+            for site in given["outdated"]:
+                marks.pop(site, None)
             lagging = {site: _numbers(offsets) for site, offsets in given["lagging"].items()}
             more = _numbers(given["generations"]), str(given["topic_id"]), given["on_spark"] is True
-            outdated = None if given.get("outdated") is None else tuple(map(str, given["outdated"]))
-            return cls(float(given["time"]), str(given["links"]), marks, lagging, *more, outdated)
+            return cls(float(given["time"]), str(given["links"]), marks, lagging, *more)
         except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
             return None
 
@@ -148,17 +149,6 @@ class Heartbeat:
             if (mark := self.watermarks.get(other)) is None
             or now > expiry(mark.time, len(sites.path(site, other)), stale_after_seconds)
         )
-
-
-def outdated_sites(
-    site: str, sites: Sites, former: Iterable[str], neighbours: Mapping[str, Heartbeat]
-) -> tuple[str, ...]:
-    """`Heartbeat.outdated` of a site, given the heartbeats of its neighbours. Behind a silent one, `former` holds."""
-    found: set[str] = set()
-    for name, behind in sites.behind(site, site).items():
-        said = neighbours[name].outdated if name in neighbours else former
-        found |= {name} if said is None else behind.intersection(said)
-    return tuple(sorted(found))
 
 
 def _numbers(given: Mapping[str, int]) -> dict[str, int]:

@@ -23,7 +23,7 @@ EVERYTHING = "/*"
 _MORE = ("needs", "sharper", "steps")
 
 QUERIES = pa.schema([*tabular.SCHEMA, *(pa.field(name, pa.string()) for name in _MORE)])
-"""Columns of routing queries: those of filters in XPath 1.0, which every release reads, and three more.
+"""Columns of routing queries: those of filters in XPath 1.0, which every site can read, and three more.
 
 `needs` is what is needed of a document; null for the whole document. `sharper` is null, or a JSON object with `query`,
 `language`, `namespaces` and `ignore_namespaces` of a filter that takes fewer documents, for sites that can read it.

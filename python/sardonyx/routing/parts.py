@@ -2,8 +2,7 @@
 
 A part has all nodes that some of these transformations look at or give out. It says in a header which sites it is for,
 and what it was made for. Each later hop projects it again, to what both it was made for and the next link needs.
-Where that is smaller, a part has the values of steps in the place of what they read: see `restructuring`. To a site of
-an earlier release it is a part like any other.
+Where that is smaller, a part has the values of steps in the place of what they read: see `restructuring`.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ reads. `rust/transform/src/restructuring/` finds and runs steps, and says why re
 that differ only in the constants of `where` have one *template*, which is one line of what a link needs.
 
 The steps of a template give atomic values. Constructors may have such steps inside, so they are in its *variants*:
-other ways to divide the same transformations. Earlier releases pass over variants.
+other ways to divide the same transformations.
 """
 
 from __future__ import annotations

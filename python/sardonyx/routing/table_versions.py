@@ -12,7 +12,7 @@ from sardonyx.routing.heartbeats import Watermark
 __all__ = ["Position", "TableVersion"]
 
 PROPAGATION_S = 60.0
-"""A sender that names no version, as before 0.4, is taken to know the changes of so long before a document arrived."""
+"""A sender without watermarks is taken to know the changes of so long before a document arrived."""
 
 
 class Position(NamedTuple):

@@ -1,4 +1,4 @@
-"""A worker of an earlier release, built from the git history, runs between two sites of today, and is then upgraded."""
+"""A worker of the last release, built from the git history, runs between two sites of today, and is then upgraded."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from sardonyx import Broker, Document, Subscription
 from sardonyx.routing.kafka.admin.explain import explain
 from tests.routing.kafka_sites import STALE_AFTER_SECONDS, Sites, until
-from tests.support.release_build import built
+from tests.support.release_build import LAST_RELEASE, built
 
 RELEASE = "import sys; sys.path.insert(0, {!r}); from sardonyx.cli import main; main(['route', 'run', sys.argv[1]])"
 TITLES = "for $o in /order where $o/@n > {} return <t>{{count($o/item)}}</t>"
@@ -23,21 +23,8 @@ def reported(worker):
 
 @pytest.mark.soak
 @pytest.mark.timeout(2400)
-@pytest.mark.parametrize(
-    ("release", "aggregates", "has_heartbeats", "reports_progress"),
-    [
-        ("f61aa92", False, False, False),
-        ("9a070ee", True, False, False),
-        ("65502f1", True, True, False),
-        ("be2618e", True, True, True),
-        ("49b9b82", True, True, True),
-        ("cc5db0b", True, True, True),
-    ],
-)
-def test_a_site_of_the_release_routes_between_new_ones(
-    cluster, tmp_path, release, aggregates, has_heartbeats, reports_progress
-):
-    program = RELEASE.format(str(built(release)))
+def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
+    program = RELEASE.format(str(built(LAST_RELEASE)))
     sites = Sites(
         tmp_path, cluster[0], [("a", "b"), ("b", "old"), ("old", "d")], stale_after_seconds=STALE_AFTER_SECONDS
     )
@@ -45,7 +32,7 @@ def test_a_site_of_the_release_routes_between_new_ones(
     expected = {name: [] for name in sites.settings}
     turns = iter(range(9))
 
-    def exchange(workers, by_link):
+    def exchange(workers):
         """New subscriptions everywhere, then documents from everywhere."""
         turn = next(turns)
         for at, name in enumerate(sites.settings):
@@ -56,14 +43,13 @@ def test_a_site_of_the_release_routes_between_new_ones(
             ]
             sites.register(name, *new)
             brokers[name].register_many(new)
-        until(lambda: all({n[0] == ">" for n in w.router.wanted} == {by_link} for w in workers.values()), "one form")
+        until(lambda: all({n[0] == ">" for n in w.router.wanted} == {True} for w in workers.values()), "aggregation")
 
         def all_know():
             probe = Document("probe", f"<probe{turn}/>".encode())
             for name, settings in sites.settings.items():
                 takers = [taker for taker in explain(settings, probe) if taker.link]
-                wanted = len(settings.neighbours) if by_link else len(sites.settings) - 1
-                if [taker.query for taker in takers] != [f"/probe{turn}"] * wanted:
+                if [taker.query for taker in takers] != [f"/probe{turn}"] * len(settings.neighbours):
                     return False
                 sites.publish(name, [Document(f"probe-{turn}-{name}", probe.payload)])
             return all(len({one for one, _ in sites.heard(name) if f"probe-{turn}" in one}) == 4 for name in brokers)
@@ -84,16 +70,15 @@ def test_a_site_of_the_release_routes_between_new_ones(
         until(lambda: all(len(found(site)) >= len(expected[site]) for site in expected), "all notifications")
         assert {site: found(site) for site in expected} == {site: sorted(its) for site, its in expected.items()}
 
+    others = {sites.prefix + name for name in ("b", "old", "d")}
     with sites.running("a", "b", "d") as workers:
         for is_release in (True, False, True):
             process = sites.start("old", program=program if is_release else None, fresh=True)
-            exchange(workers, by_link=aggregates or not is_release)
-            behind = set() if has_heartbeats or not is_release else {sites.prefix + "old", sites.prefix + "d"}
-            until(lambda stale=behind: workers["a"].control.liveness.stale() == stale, "the expected heartbeats")
-            all_report = reports_progress or not is_release
-            reporting = {sites.prefix + name for name in (("b", "old", "d") if all_report else ("b",))}
-            if has_heartbeats:  # an earlier release than that leaves the last heartbeat in place
-                until(lambda roots=reporting: reported(workers["a"]) == roots, "only new sites hold joins")
+            exchange(workers)
+            until(lambda: not workers["a"].control.liveness.stale(), "the heartbeats of all sites")
+            until(lambda: reported(workers["a"]) == others, "all sites hold joins")
             process.send_signal(signal.SIGINT)
             assert process.wait(120) == 0, sites.errors()
-    assert "ERROR" not in (tmp_path / "errors").read_text()
+    logged = (tmp_path / "errors").read_text()
+    assert "ERROR" not in logged
+    assert "get whole documents" not in logged, "the release takes the new sites for outdated"

@@ -2,28 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import signal
-import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from datetime import UTC, datetime, timedelta
 
 import pytest
 import yaml
-from click.testing import CliRunner
 
 from sardonyx import Document, Subscription
-from sardonyx.cli import main
-from sardonyx.routing.heartbeats import outdated_sites
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.admin.propagation import wait_in_force
-from sardonyx.routing.kafka.control import announcer
 from sardonyx.routing.kafka.control.registrations import unregister
 from sardonyx.routing.kafka.data.shard_worker import ShardWorker
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.sharded_sites import running, set_shards
-from tests.support.release_build import built
+from tests.support.release_build import LAST_RELEASE, built
 
 LINES = "<line><price>2</price></line>" * 50
 ORDER = f"<order><id>1</id><name>N</name><city>C</city>{LINES}<note>{'x' * 2000}</note></order>".encode()
@@ -194,54 +187,8 @@ def test_the_setting_turns_projection_off(cluster, tmp_path, aggregate):
             assert results(sites, "b", 4) == RESULTS
 
 
-def gets(sites, site, projections):
-    """Wait until the link from `a` carries orders in this form, and until `site` has their results."""
-    until(lambda: send(sites, f"probe-{uuid.uuid4().hex}") == projections, "the form of documents", 400)
-    sent = {one.key().decode() for one in sites.records("a", f"link.{sites.prefix}b")}
-    until(lambda: sent <= {one["document_id"] for one in sites.read(site)}, "the results of the probes", 400)
-
-
-def edit_with_the_command(sites, site):
-    file = sites.folder / "new.jsonl"
-    rows = ({"id": one.subscription_id, "language": "xquery", "query": one.query} for one in NEW)
-    file.write_text("\n".join(map(json.dumps, rows)))
-    command = ["route", "subscribe", str(sites.files[site]), "-s", str(file), "--timeout", "0"]
-    return CliRunner().invoke(main, command, catch_exceptions=False).output
-
-
-@contextmanager
-def as_version_0_3(monkeypatch, sites, site):
-    """The heartbeats of this site say nothing of versions."""
-
-    def outdated(name, *more):
-        return None if name == sites.prefix + site else outdated_sites(name, *more)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(announcer, "outdated_sites", outdated)
-        yield
-
-
-@pytest.mark.parametrize("old", "ab")
-def test_whole_documents_until_all_sites_are_upgraded(cluster, tmp_path, monkeypatch, caplog, old):
-    sites = Sites(tmp_path, cluster[0], CHAIN, aggregate=old == "b")
-    sites.register("c", *OLD)
-    with sites.running():
-        in_force(sites, "c")
-        assert send(sites, "before") and "get whole documents" not in caplog.text
-        with as_version_0_3(monkeypatch, sites, old):
-            gets(sites, "c", projections=False)
-            assert f"{sites.prefix}c: its transformations get whole documents until {sites.prefix}{old}" in caplog.text
-            assert ("2 transformations edited" in edit_with_the_command(sites, "c")) == (old == "b")
-            assert "edited" not in edit_with_the_command(sites, "c")
-            in_force(sites, "c")
-        gets(sites, "c", projections=True)
-    # The two edits may be read in one poll or in two.
-    assert caplog.text.count("transformations were edited") in ((1, 2) if old == "b" else (0,))
-    assert not sites.read("c", "dead-letters")
-
-
 def release(sites, site):
-    return process(sites, site, program=RELEASE.format(str(built("65502f1"))))
+    return process(sites, site, program=RELEASE.format(str(built(LAST_RELEASE))))
 
 
 def results_of(sites, site, name):
@@ -255,8 +202,8 @@ def results_of(sites, site, name):
 @pytest.mark.soak
 @pytest.mark.timeout(2400)
 @pytest.mark.parametrize("old", "abc")
-def test_beside_a_site_of_version_0_3(cluster, tmp_path, old):
-    """As the sender, in transit, or as the subscriber's site, which then knows no former versions."""
+def test_beside_a_site_of_the_last_release(cluster, tmp_path, old):
+    """As the sender, in transit, or as the subscriber's site."""
     sites = Sites(tmp_path, cluster[0], CHAIN)
 
     def run(site):
@@ -266,57 +213,12 @@ def test_beside_a_site_of_version_0_3(cluster, tmp_path, old):
     with run("a"), run("b"):
         with run("c"):
             in_force(sites, "c")
-            gets(sites, "c", projections=old == "c")
-        assert send(sites, "before") == (old == "c")
-        if old != "c":
-            sites.register("c", *NEW)
-        with run("c"):
-            expected = RESULTS[2:] if old == "c" else [("before", *one[1:]) for one in RESULTS[:2]]
-            assert results_of(sites, "c", "before") == expected
-            sites.register("c", *NEW)
-            in_force(sites, "c")
-            assert send(sites, "after") == (old == "c")
-            assert results_of(sites, "c", "after") == RESULTS[:2]
-    assert not sites.read("c", "dead-letters") and "ERROR" not in sites.errors()
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(2400)
-def test_an_edit_while_documents_wait_for_a_transit_site_of_version_0_3(cluster, tmp_path):
-    sites = Sites(tmp_path, cluster[0], CHAIN)
-    sites.register("c", *OLD)
-    with sites.running("a", "c"):
-        with release(sites, "b"):
-            in_force(sites, "c")
-            gets(sites, "c", projections=False)
-            sites.register("c", *NEW)
-            in_force(sites, "c")
-        # A record from before the edit again, as if it had waited on the link all the time.
-        record = sites.records("a", f"link.{sites.prefix}b")[-1]
-        headers = [(name, b"after" if name == "document-id" else value) for name, value in record.headers()]
-        sites.admin.send(record.topic(), [(b"after", record.value())], headers=headers)
-        with release(sites, "b"):
-            assert results_of(sites, "c", "after") == RESULTS[:2]
-        with sites.running("b"):
-            gets(sites, "c", projections=True)
-    assert not sites.read("c", "dead-letters") and "ERROR" not in sites.errors()
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(2400)
-def test_a_sender_of_version_0_3_that_is_cut_off_since_before_the_upgrade(cluster, tmp_path):
-    sites = Sites(tmp_path, cluster[0], [("a", "b")])
-    sites.register("b", *OLD)
-    with release(sites, "a"):
-        with release(sites, "b"):
-            in_force(sites, "b")
-        sites.register("b", *NEW)
         assert send(sites, "before")
-        later = (datetime.now(UTC) + timedelta(hours=1)).isoformat()
-        sites.publish("a", [Document("later", ORDER)], **{"arrival-time": later})
-        until(lambda: len(sites.records("a", f"link.{sites.prefix}b")) == 2, "the projections wait")
-        with sites.running("b"):
-            assert results_of(sites, "b", "before") == RESULTS[2:]
-            until(lambda: sites.read("b", "dead-letters"), "the dead letters")
-    letters = sorted((one["document_id"], one["subscription_id"]) for one in sites.read("b", "dead-letters"))
-    assert letters == [("later", "field"), ("later", "sum")]
+        sites.register("c", *NEW)
+        with run("c"):
+            assert results_of(sites, "c", "before") == RESULTS[2:]
+            in_force(sites, "c")
+            assert send(sites, "after")
+            assert results_of(sites, "c", "after") == RESULTS[:2]
+    assert not sites.read("c", "dead-letters") and "ERROR" not in sites.errors()
+    assert "get whole documents" not in sites.errors()

@@ -1,4 +1,4 @@
-"""Sites continue from what releases left in Kafka, and write what the sites of f61aa92 can read."""
+"""Sites continue from what releases left in Kafka."""
 
 from __future__ import annotations
 
@@ -269,49 +269,3 @@ def test_a_prefilter_continues_and_its_replayed_batch_notifies_once(
 
         until(lambda: orders[-1] in notified(), "the last order")
         assert notified() == orders
-
-
-def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    """On the release's topics, the same input leads to its records and offset metadata, with three headers more.
-
-    The release takes heartbeats for parts of an unknown site, and ignores them, as it does `table` in `parts`.
-    """
-    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")
-    for name, topic in saved(sites)["topics"].items():
-        lag = {"min.compaction.lag.ms": "604800000"} if name.endswith(".registrations") else {}  # for projections
-        sites.admin.create(name, config={"cleanup.policy": topic["cleanup.policy"], **lag})
-    paris, oslo = sites.settings["paris"], sites.settings["oslo"]
-    scenario.register(sites.settings)
-    with sites.running():
-        scenario.publish(sites.admin, paris, 0)
-        assert_as_one_broker(sites, 1, joins=False)
-        until(lambda: bool(sites.read("paris", "dead-letters")), "the last document")
-    for name, topic in saved(sites)["topics"].items():
-        old = [one for one in topic["records"] if not any(f'-{n}"' in f'{one["key"]}"{one["value"]}' for n in (1, 2))]
-        new = scenario.records(sites.admin, name)
-        if name.endswith(".interests"):
-            new = [one for one in new if not (one["key"].startswith("!") and one["key"].endswith("/0"))]
-        for record in (*old, *new):
-            del record["offset"]
-            if "parts" in record["headers"]:
-                record["headers"]["parts"] = json.loads(record["headers"]["parts"])
-                record["headers"]["parts"].pop("table", None)
-            if name.endswith(".registrations"):
-                record["value"] = record["value"] and json.loads(record["value"])
-            if name.endswith(".interests") and "/" not in record["key"]:
-                record["value"] = json.loads(record["value"])
-                assert record["value"].pop("generation") > 0
-        for record in new:
-            assert record["headers"].pop("origin-site", paris.site) == paris.site
-            record["headers"].pop("arrival-time", None)
-            assert bool(record["headers"].pop("route", None)) == (".link." in name)
-        if name.endswith(".matched"):
-            old = [one | {"headers": one["headers"] | {"root-site": paris.site}} for one in old]
-        assert {one["key"]: one for one in new} == {one["key"]: one for one in old}, name
-    ((*place, offset, metadata),) = saved_offsets(sites, saved(sites))[oslo.group]
-    new_offset, new_metadata = sites.admin.offsets(oslo.group)[tuple(place)]
-    before, now = json.loads(metadata), json.loads(new_metadata)
-    assert (new_offset, now["counts"]) == (offset, before["counts"])
-    (link,) = before["positions"]
-    last = sites.records("london", f"link.{oslo.site}")[-1].offset()
-    assert now["positions"] in ({link: {"0": last + 1}}, {link: {"0": last + 2}}), "before or after the commit marker"

@@ -21,14 +21,15 @@ from sardonyx.cli import main
 from sardonyx.kafka import clients
 from sardonyx.routing import entries
 from sardonyx.routing.kafka.admin import hosts, state, status
+from sardonyx.routing.kafka.admin.check import check
 from sardonyx.routing.kafka.admin.metrics import serve
 from sardonyx.routing.kafka.control import announcements
 from sardonyx.routing.kafka.control.registrations import unregister
 from sardonyx.routing.kafka.data import links
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
-from tests.releases.pages import FIXTURES, blocks, label, today
 from tests.routing.kafka_sites import Sites, until
+from tests.support import manual
 from tests.support.servers import kafka
 
 RING = [("a", "b"), ("b", "c"), ("c", "a")]
@@ -199,13 +200,9 @@ def test_operations(sites: Sites, workers: dict[str, Worker]) -> None:
     assert "missing" not in command("topics", sites.files["a"])
 
 
-PAGES = [*sorted(FIXTURES.glob("*/pages/routing*.md")), today("routing.md")]
-PROGRAMS = {blocks(page, "python")[0]: label(page) for page in PAGES if blocks(page, "python")}
-
-
-@pytest.mark.parametrize("program", PROGRAMS, ids=PROGRAMS.get)
-def test_the_example_of_the_page(program: str, sites: Sites, workers: dict[str, Worker], capsys) -> None:
+def test_the_example_of_the_page(sites: Sites, workers: dict[str, Worker], capsys) -> None:
     """Publishing and reading with a client of Kafka, as docs/guides/routing.md shows it."""
+    program = manual.code(manual.read("guides/routing.md"), "python")[0]
     for topic in ("documents", "notifications", "matched"):
         assert program.count(f'"{topic}"') == 1
         program = program.replace(f'"{topic}"', repr(sites.settings["a"].topic(topic)))
@@ -406,6 +403,8 @@ def test_mistakes_of_neighbours_stop_nobody(cluster: tuple[str, kafka.Line], tmp
     assert "old-source" not in command("sources", sites.files["b"])
     assert caplog.text.count("is skipped") == 2
     assert "gets everything" in caplog.text
+    assert f"{site} has no readable heartbeat" in caplog.text
+    assert any(f"{site} has no readable heartbeat" in problem for problem in check(sites.settings["a"]))
 
 
 def test_what_is_no_registration_is_left_out(cluster: tuple[str, kafka.Line], tmp_path: Path, caplog) -> None:

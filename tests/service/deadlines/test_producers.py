@@ -8,7 +8,9 @@ import pytest
 from sardonyx.inputs.messages import NAME, Message
 from sardonyx.kafka.completion import HEADER
 from sardonyx.kafka.records import Received
+from sardonyx.routing import Sites
 from sardonyx.routing.heartbeats import Heartbeat
+from sardonyx.routing.progress_reports import MATCHED, LinkEnd, ProgressReport
 from sardonyx.service.connectors.kafka.producer import Prefilter, Producer, Report
 from sardonyx.service.contracts.sources import MessageBatch, Source
 from sardonyx.service.site import progress
@@ -96,17 +98,19 @@ def test_a_prefilter_without_reports_is_warned_of_until_it_announces_some(has_de
 
 
 @pytest.mark.parametrize(
-    ("outdated", "has_deadlines", "expected"),
-    [(None, True, ["oslo"]), (("rome",), True, ["rome"]), ((), True, []), (("rome",), False, [])],
+    ("reporting", "has_deadlines", "expected"),
+    [([], True, ["oslo"]), (["oslo"], True, ["rome"]), (["oslo", "rome"], True, []), (["oslo"], False, [])],
 )
-def test_a_site_of_an_earlier_release_is_warned_of(monkeypatch, outdated, has_deadlines, expected):
-    heartbeat = Heartbeat(0, "", outdated=outdated)
+def test_a_site_that_reports_no_progress_is_warned_of(monkeypatch, reporting, has_deadlines, expected):
+    heartbeat = Heartbeat(0, "") if reporting else None
+    report = ProgressReport(0, {MATCHED: LinkEnd("id", {0: 0})}, dict.fromkeys(reporting, 1))
     monkeypatch.setattr(progress, "NOTICE_SECONDS", 0)
     monkeypatch.setattr(progress.clients, "reader", lambda *_: object())
     monkeypatch.setattr(progress, "HeartbeatReader", lambda *_: SimpleNamespace(latest=lambda: heartbeat))
-    monkeypatch.setattr(progress, "StateReader", lambda *_: SimpleNamespace(latest=lambda: None))
+    monkeypatch.setattr(progress, "StateReader", lambda *_: SimpleNamespace(latest=report.to_bytes))
     topic, cluster = SimpleNamespace(topic_id="id"), SimpleNamespace(config={})
     connection = SimpleNamespace(call=directly, describe=lambda _: topic, cluster=cluster)
-    reports = progress.SiteReports(connection, SimpleNamespace(site="oslo", topic=str), "g", {}, lambda: has_deadlines)
+    settings = SimpleNamespace(site="oslo", topic=str, sites=Sites([("oslo", "rome")]))
+    reports = progress.SiteReports(connection, settings, "g", {}, lambda: has_deadlines)
     warnings = asyncio.run(reports.applied_to(MessageBatch(), [], "id", {0: 0})).warnings
-    assert [each.split()[2] for each in warnings if "release 0.4" in each] == expected
+    assert [each.split()[5] for each in warnings if "deadlines do not wait" in each] == expected

@@ -2,8 +2,8 @@
 
 While it fits, it is the JSON metadata of the partition's committed offset. Otherwise it is written to that partition
 as a snapshot record, and the metadata is `snapshot OFFSET JSON`: where the record is, and what has changed since. Both
-are part of the transaction that writes the results. The second form is deliberately not JSON: a release that does not
-know snapshots fails on it, instead of taking the changes for the whole and routing documents twice.
+are part of the transaction that writes the results. The second form is deliberately not JSON, so that no reader can
+take the changes for the whole and route documents twice.
 """
 
 from __future__ import annotations

@@ -82,15 +82,14 @@ class SiteSettings(Settings, frozen=True):
     )
     aggregate: bool = Field(
         default=True,
-        description="Announce to each neighbour only what is not covered. If any site turns it off, lacks the topic "
-        "`routes` or is too old to support it, every site holds the ids and queries of all sites.",
+        description="Announce to each neighbour only what is not covered. If any site turns it off or lacks the topic "
+        "`routes`, every site holds the ids and queries of all sites.",
     )
     projection: bool | None = Field(
         default=None,
         description="Whether other sites may cut documents down to what this site's transformations read. False: its "
         "subscriptions get whole documents. None: true if the topic `registrations` keeps the former versions of "
-        "edited transformations, with a `min.compaction.lag.ms` of at least an hour. While any site is too old to "
-        "support this setting, they get whole documents in any case.",
+        "edited transformations, with a `min.compaction.lag.ms` of at least an hour.",
     )
     stale_after_seconds: float | None = Field(
         default=5,

@@ -42,7 +42,7 @@ class SiteReports(Producer):
         self._consumer: clients.Consumer | None = None
         self._until = datetime.now(UTC)
         self._behind_since: dict[str, float] = {}
-        self._outdated_since: dict[str, float] = {}
+        self._unreported_since: dict[str, float] = {}
         self._warnings: list[str] = []
 
     async def applied_to(
@@ -85,33 +85,32 @@ class SiteReports(Producer):
             self._consumer = consumer = clients.reader(self._connection.cluster.config, self._group)
             self._heartbeats = HeartbeatReader(self._settings, consumer)
             self._state, self._topic_id = StateReader(self._settings, consumer, MATCHED), topic_id
-        # A site that has gone back to an earlier release leaves its last report behind.
-        if (heartbeat := self._heartbeats.latest()) is None or heartbeat.outdated is None:
+        if self._heartbeats.latest() is None:  # no worker has ever run
             self._note_sites([], [self._settings.site])
             return None
         if (report := ProgressReport.from_bytes(self._state.latest() or b"", MATCHED)) is None:
-            self._note_sites([self._settings.site], heartbeat.outdated)
+            self._note_sites([self._settings.site], [])
             return _UNKNOWN
         now, end = time.time(), report.links[MATCHED]
         times = {root: min(max(time_us or 0, 0), int(now * 1e6)) for root, time_us in report.completed.items()}
         behind = [root for root, time_us in times.items() if time_us < (now - NOTICE_SECONDS) * 1e6]
         behind = [self._settings.site] if report.time < now - NOTICE_SECONDS else behind
-        self._note_sites(behind, heartbeat.outdated)
+        self._note_sites(behind, [site for site in self._settings.sites.neighbours if site not in times])
         least_us = min(times.values(), default=0)
         return Report(end.offsets, from_microseconds(least_us) if least_us else None, end.topic_id)
 
-    def _note_sites(self, behind: Sequence[str], outdated: Sequence[str]) -> None:
+    def _note_sites(self, behind: Sequence[str], unreported: Sequence[str]) -> None:
         now = time.monotonic()
         self._behind_since = {site: self._behind_since.get(site, now) for site in behind}
-        self._outdated_since = {site: self._outdated_since.get(site, now) for site in outdated}
+        self._unreported_since = {site: self._unreported_since.get(site, now) for site in unreported}
         self._warnings = [
             f"joins wait for the site {site}, which is stopped or behind: check its workers, and those on the way"
             for site, since in sorted(self._behind_since.items())
             if now - since >= NOTICE_SECONDS
         ]
         self._warnings += (
-            f"the site {site} is not known to run release 0.4 or later, so deadlines do not wait for that site or "
-            "those behind it, and absences may be false: upgrade and start its workers"
-            for site, since in sorted(self._outdated_since.items())
+            f"no progress of the site {site} has been reported, so deadlines do not wait for it, and absences may be "
+            "false: run its workers, and those on the way, with this release or the previous one"
+            for site, since in sorted(self._unreported_since.items())
             if now - since >= NOTICE_SECONDS and self._has_deadlines()
         )

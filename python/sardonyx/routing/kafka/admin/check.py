@@ -9,6 +9,7 @@ from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException
 from sardonyx.routing.kafka.admin.state import SHORT_S, interests, silence_s, stale_sites
 from sardonyx.routing.kafka.control.former_links import reused_topics, unrerouted
+from sardonyx.routing.kafka.control.neighbours import NO_HEARTBEAT
 from sardonyx.routing.kafka.control.tables import InterestsTopic
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import topic_problems
@@ -53,9 +54,9 @@ def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
         sites = settings.sites.neighbours.keys() - {site}
         if flooding := sorted(other for other in sites if not known_at.all_aggregate([other])):
             clients.LOG.warning(
-                "every site holds the queries of all sites, because of %s: version 0.1, no topic `routes`, or "
-                "`aggregate: false`", ", ".join(flooding),
-            )  # fmt: skip
+                "every site holds the queries of all sites, because of %s: no topic `routes`, or `aggregate: false`",
+                ", ".join(flooding),
+            )
     for other in sorted(others):
         announced = known_at.by_site.get(other)
         if announced is None:
@@ -85,7 +86,7 @@ def _outages(settings: SiteSettings, site: str, known: InterestsTopic, now: floa
     heartbeat = known.heartbeat()
     if heartbeat is None:
         if site in known.by_site:
-            clients.LOG.warning("%s has sent no heartbeat, as before version 0.3: its outages go unnoticed", site)
+            yield NO_HEARTBEAT.format(site)
         return
     if (seconds := silence_s(settings, heartbeat, now)) is not None:
         yield f"{site} is silent: no heartbeat for {seconds:,.0f} s. It is stopped or busy, or its clock is behind"
@@ -95,9 +96,6 @@ def _outages(settings: SiteSettings, site: str, known: InterestsTopic, now: floa
         if site == settings.site and (announced is None or settings.has_links(announced.links)):  # else reported
             yield f"the workers of {site} run with other `links` than this file: restart them"
         return
-    if site == settings.site and heartbeat.outdated:
-        text = "transformations get whole documents until %s is known to run version 0.4 or later"
-        clients.LOG.warning(text, ", ".join(heartbeat.outdated))
     for other in stale_sites(settings, known, now, site):
         if settings.site not in (site, other):
             continue

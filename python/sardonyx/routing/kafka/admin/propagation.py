@@ -20,7 +20,6 @@ __all__ = [
     "HeartbeatReader",
     "Propagation",
     "StateReader",
-    "outdated_transit_sites",
     "registrations_end",
     "wait_in_force",
     "wait_until_safe",
@@ -61,7 +60,7 @@ class Propagation:
 
     @property
     def unheard(self) -> tuple[str, ...]:
-        """The sites that have acknowledged nothing: unreachable, with other links, or of a version before 0.3."""
+        """The sites that have acknowledged nothing: unreachable, or with other links."""
         return tuple(site for site, offset in self.acknowledged.items() if offset == UNKNOWN)
 
 
@@ -107,20 +106,6 @@ def registrations_end(settings: SiteSettings) -> End:
     """An offset after all that is registered at a site by now. Raises `KafkaException`."""
     asked, topic = clients.admin(settings.cluster()), settings.topic("registrations")
     return End(clients.topic_id(settings.cluster(), topic), clients.high_watermarks(asked, topic, [0])[0])
-
-
-def outdated_transit_sites(settings: SiteSettings) -> list[str]:
-    """The sites with several links among `Heartbeat.outdated` of a site. Raises `KafkaException`."""
-    neighbours = settings.sites.neighbours
-    transit = [site for site, others in neighbours.items() if len(others) > 1 and site != settings.site]
-    if not transit:
-        return []
-    with closing(clients.reader(settings.cluster(), settings.group)) as consumer:
-        clients.partitions(consumer, settings.topic("interests"))  # names a missing topic or ACL
-        heartbeat = HeartbeatReader(settings, consumer).latest()
-    if heartbeat is None:
-        return []
-    return [site for site in transit if heartbeat.outdated is None or site in heartbeat.outdated]
 
 
 def wait_in_force(

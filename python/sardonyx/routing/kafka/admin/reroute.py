@@ -78,8 +78,8 @@ class _Rerouting:
         if missing := sorted(self._sites.neighbours.keys() - heard.keys()):
             raise SettingsError(
                 f"{self._settings.site} has no heartbeat with these `links` from {', '.join(missing)}: all sites must "
-                "run with the new `links`, on version 0.3 or later. If they do, try again when they have loaded their "
-                "subscriptions. Nothing was rerouted"
+                "run with the new `links`. If they do, try again when they have loaded their subscriptions. "
+                "Nothing was rerouted"
             )
 
     def _name(self, sender: str, receiver: str, wait_s: float) -> str:

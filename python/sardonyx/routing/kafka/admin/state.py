@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 
 import pyarrow as pa
@@ -10,7 +10,6 @@ import pyarrow as pa
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException
-from sardonyx.model import Subscription
 from sardonyx.routing.entries import SILENT_KEY
 from sardonyx.routing.heartbeats import Heartbeat
 from sardonyx.routing.interests import conditions
@@ -23,7 +22,6 @@ from sardonyx.subscriptions import tabular
 
 __all__ = [
     "SHORT_S",
-    "edited_transformations",
     "has_workers",
     "interests",
     "link_router",
@@ -104,18 +102,6 @@ def queries_at(settings: SiteSettings, site: str) -> pa.Table | None:
 def has_workers(settings: SiteSettings) -> bool:
     """Whether workers of a site run now; true also if Kafka does not say. A site on Spark has none."""
     return clients.group_members(settings.cluster(), settings.group) != []
-
-
-def edited_transformations(settings: SiteSettings, names: Container[str]) -> list[str]:
-    """Those of these ids whose last registration has replaced a transformation. Raises `KafkaException`."""
-    last: dict[str, Subscription] = {}
-    is_edit: dict[str, bool] = {}
-    for record in clients.read_all(settings.cluster(), settings.topic("registrations"), settings.group):
-        one = Registration.of(*record)
-        if isinstance(one.registered, Subscription) and one.name in names:
-            before, last[one.name] = last.get(one.name, one.registered), one.registered
-            is_edit[one.name] = before.language == "xquery" and before != one.registered
-    return [name for name in is_edit if is_edit[name]]
 
 
 def registered(settings: SiteSettings) -> Broker:

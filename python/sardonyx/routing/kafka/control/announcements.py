@@ -30,7 +30,7 @@ TABLE = b"~"
 """Begins the keys of the site's aggregated table, see `sardonyx.routing.kafka.control.tables`."""
 
 STATE = "!"
-"""Begins the keys of records that are not relayed. Earlier releases ignore them as parts of an unknown site."""
+"""Begins the keys of records that are not relayed."""
 HEARTBEAT = "heartbeat"
 
 Positions = Mapping[str, Mapping[int, int]]

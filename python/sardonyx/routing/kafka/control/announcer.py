@@ -14,11 +14,10 @@ from dataclasses import replace
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.routing.changes import SubscriptionChanges
-from sardonyx.routing.heartbeats import Heartbeat, Watermark, outdated_sites
+from sardonyx.routing.heartbeats import Heartbeat, Watermark
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
 from sardonyx.routing.kafka.control.announcements import Announcement
 from sardonyx.routing.kafka.control.demand import Demand
-from sardonyx.routing.kafka.control.edits import Edits
 from sardonyx.routing.kafka.control.following import POLL_S, Follower, registrations
 from sardonyx.routing.kafka.control.liveness import Pacer, heartbeat_record
 from sardonyx.routing.kafka.control.neighbours import ALL, Neighbour
@@ -53,13 +52,10 @@ class Announcer:
         self._workers, self._progress = workers, progress
         self._settings, self._sites, self._catalog, self._stop = settings, sites, catalog, stop
         self._demand: Demand | None = None
-        self._edits, self._edits_topic_id = Edits(), ""
-        self._transit = {name for name, others in sites.neighbours.items() if len(others) > 1} - {settings.site}
         self.leads = False
         self.on_spark = False
         self.projection = True
-        """Whether the site accepts projections while no other site is outdated; set it before `run`."""
-        self._outdated: tuple[str, ...] = ()
+        """Whether the site accepts projections; set it before `run`."""
         self.reports = {name: LinkReports(settings.site) for name in sites.neighbours[settings.site]}
         """What each neighbour has reported of its progress, which only the leader reads."""
 
@@ -87,14 +83,11 @@ class Announcer:
             term = stack.enter_context(closing(_Term(settings, self._sites, self._catalog, aggregates, self.reports)))
             term.adopt_links(self._progress)
             by_link, demand = term.by_link(), self._demand
-            if demand is None or by_link != (demand.aggregator is not None) or not self._fits(demand, term):
-                demand = self._demand = Demand(settings, self._sites, by_link)
-                self._fits(demand, term)
+            if demand is None or by_link != (demand.aggregator is not None):
+                demand = self._demand = Demand(settings, self._sites, by_link, projection=self.projection)
             topic_id = self._catalog.describe(topics[0])[0]
             if topic_id != demand.topic_id:
                 demand.topic_id, demand.offset = topic_id, clients.OFFSET_BEGINNING
-            if topic_id != self._edits_topic_id:
-                self._edits, self._edits_topic_id = Edits(), topic_id
             reader = stack.enter_context(closing(Follower(settings, None, "registrations", demand.offset)))
             polled_at = caught_up_at = 0.0
             pending: SubscriptionChanges | None = None
@@ -102,10 +95,7 @@ class Announcer:
             while self.leads and not self._stop.is_set() and not watch.recreated():
                 if pending is None:
                     polled_at = round(time.time(), 3)
-                    messages = list(reader.poll(POLL_S))
-                    if self._transit:
-                        self._edits.note(messages)
-                    if changed := registrations(messages, demand.sources, quiet=True):
+                    if changed := registrations(reader.poll(POLL_S), demand.sources, quiet=True):
                         pending = SubscriptionChanges.of(changed)
                 # A worker could not answer a projection for a version that it has not read yet.
                 if pending is not None and pending.ids("xquery") and not self._is_loaded(reader.offset):
@@ -122,32 +112,6 @@ class Announcer:
                 if announced is not None:
                     term.announce(demand)
                     term.beat(announced, self._workers, topic_id, self.on_spark)
-                    self._report(term.outdated)
-                    if not self._fits(demand, term):
-                        return
-
-    def _fits(self, demand: Demand, term: _Term) -> bool:
-        """Make `demand` ask for the form of documents that is safe now; False if it has to be built again for that.
-
-        After an edit, an outdated site drops the projections that wait there, and its own name no table version.
-        """
-        return demand.ask_for(projection=self.projection and not term.outdated)
-
-    def _report(self, outdated: tuple[str, ...]) -> None:
-        site = self._settings.site
-        if self.projection and outdated != self._outdated:
-            if outdated:
-                text = "%s: its transformations get whole documents until %s is known to run version 0.4 or later"
-                LOG.warning(text, site, ", ".join(outdated))
-            else:
-                LOG.info("%s: its transformations get projections again", site)
-        self._outdated = outdated
-        if (edited := self._edits.take()) and (transit := sorted(self._transit.intersection(outdated))):
-            LOG.warning(
-                "%s: transformations were edited, such as %r, while %s may run a version before 0.4. If projections "
-                "from before this site's upgrade still wait to pass there, they may give no result: publish those "
-                "documents again", site, edited[0], ", ".join(transit),
-            )  # fmt: skip
 
     def _is_loaded(self, offset: int) -> bool:
         """Whether all live workers have applied `registrations` before an offset."""
@@ -170,17 +134,14 @@ class _Term:
                     topic.take(key, value)
         own = self._known.by_site.get(settings.site)
         self._floor = own.generation if own else 0
-        # Copies are not kept up to date while the site runs an earlier release.
+        # Copies are not kept up to date while the site does not aggregate.
         self._is_stale = own is None or not own.aggregates
         self._is_first = True
         self._former = own
         last = self._known.heartbeat()
         # The copies outlive a term, and so do their watermarks.
         self._heartbeat = last if last and last.links == sites.fingerprint else Heartbeat(0, sites.fingerprint)
-        outdated = last.outdated if last else None if own else ()
-        self.outdated = settings.neighbours if outdated is None else outdated
-        """See `Heartbeat.outdated`. After an upgrade, each neighbour counts as outdated until it is heard."""
-        if last is None:  # an announcement without a heartbeat would look like that of an earlier release
+        if last is None:  # neighbours report an announcement without a heartbeat
             self._write([], [self._empty_heartbeat()])
         self._pacer = Pacer()
         self._announced = Announcement(0, {}, {}, settings.sorted_links, settings.location, aggregates)
@@ -194,7 +155,7 @@ class _Term:
 
     def _empty_heartbeat(self) -> tuple[bytes, bytes]:
         """A record that vouches for no table."""
-        return heartbeat_record(Heartbeat(time.time(), self._sites.fingerprint, outdated=self.outdated))
+        return heartbeat_record(Heartbeat(time.time(), self._sites.fingerprint))
 
     def adopt_links(self, progress: Callable[[], Progress]) -> None:
         """If the site's links have changed, drop the tables of the former trees, and tell the neighbours to do so."""
@@ -221,7 +182,6 @@ class _Term:
         def make() -> Heartbeat:
             site = self._settings.site
             heard = {one.name: last for one in self._neighbours if (last := one.heartbeat()) is not None}
-            older = {one.name: Heartbeat(0, "") for one in self._neighbours if one.has_no_heartbeat}
             return replace(
                 self._heartbeat,
                 time=round(time.time(), 3),
@@ -229,11 +189,10 @@ class _Term:
                 generations={name: copy.generation or 0 for name, copy in self._routes.tables.items()},
                 topic_id=topic_id,
                 on_spark=on_spark,
-                outdated=outdated_sites(site, self._sites, self.outdated, heard | older),
             ).merged(site, self._sites, heard, workers())
 
         if (heartbeat := self._pacer.due(make)) is not None:
-            self._heartbeat, self.outdated = heartbeat, heartbeat.outdated or ()
+            self._heartbeat = heartbeat
             self._write([], [heartbeat_record(heartbeat)])
 
     def by_link(self) -> bool:
@@ -245,8 +204,7 @@ class _Term:
         for neighbour in self._neighbours:
             for site in neighbour.news():
                 theirs, mine = neighbour.known.by_site[site], self._known.by_site.get(site)
-                # An earlier release drops `aggregates` from what it relays.
-                if mine is not None and (mine.generation, mine.aggregates) >= (theirs.generation, theirs.aggregates):
+                if mine is not None and mine.generation >= theirs.generation:
                     continue
                 if site == self._settings.site:
                     # From a time before this site's topics were re-created: what is said now has to outrank it.

@@ -25,8 +25,10 @@ __all__ = ["Demand"]
 class Demand:
     """Outlives a term as leader, so that a rebalance does not read all subscriptions again. Not thread-safe."""
 
-    def __init__(self, settings: SiteSettings, sites: Sites, by_link: bool) -> None:
-        self._settings, self._projection, self._has_transformations = settings, True, False
+    def __init__(self, settings: SiteSettings, sites: Sites, by_link: bool, *, projection: bool = True) -> None:
+        """Without `projection`, its transformations ask for whole documents."""
+        self._settings = settings
+        self._projection = projection
         most_queries = settings.most_queries
         self.aggregator = aggregator_of(settings.site, sites, settings.limits, most_queries) if by_link else None
         """The aggregated table; None while all sites hear the queries of all."""
@@ -40,12 +42,6 @@ class Demand:
         self.topic_id = ""
         self._capped = None if most_queries is None else CappedQueries(most_queries)
 
-    def ask_for(self, *, projection: bool) -> bool:
-        """Ask for projections or for whole documents; False if transformations have already asked for the other."""
-        if not self._has_transformations:
-            self._projection = projection
-        return self._projection == projection
-
     def register(self, changed: Changed) -> None:
         """Take new, replaced and removed subscriptions. What the workers refuse counts as gone."""
         settings = self._settings
@@ -54,7 +50,6 @@ class Demand:
         changes = SubscriptionChanges.of(changed)
         changes = changes.removing(_refused(changes.table, settings.limits))
         queries, gone = conditions(changes.table), changes.gone
-        self._has_transformations |= bool(changes.ids("xquery"))
         if not self._projection:
             queries = unprojected(queries)
         if settings.most_queries is None and self.aggregator is None:

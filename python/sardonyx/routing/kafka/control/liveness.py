@@ -43,7 +43,7 @@ class Pacer:
         began, heartbeat = time.thread_time(), make()
         # At a hub, making a heartbeat takes long enough to slow down routing.
         self._ask_at = now + min(max(SOONEST_S, 50 * (time.thread_time() - began)), INTERVAL_S)
-        content = heartbeat.offsets, heartbeat.lagging, heartbeat.generations, heartbeat.outdated
+        content = heartbeat.offsets, heartbeat.lagging, heartbeat.generations
         if content == self._sent and now < self._sent_at + INTERVAL_S - SOONEST_S:
             return None
         self._sent, self._sent_at = content, now

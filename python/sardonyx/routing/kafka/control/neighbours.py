@@ -16,10 +16,14 @@ from sardonyx.routing.kafka.control.tables import InterestsTopic, SealedTable
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.progress_reports import LinkReports
 
-__all__ = ["ALL", "Neighbour"]
+__all__ = ["ALL", "NO_HEARTBEAT", "Neighbour"]
 
 ALL = {entries.SILENT_KEY: entries.SILENT}
 """The table of a link that takes every document."""
+NO_HEARTBEAT = (
+    "{} has no readable heartbeat, so results of edited transformations may be lost there, and joins do not wait for "
+    "it: run its workers with this release or the previous one"
+)
 
 
 class Neighbour:
@@ -37,6 +41,7 @@ class Neighbour:
         self.known = InterestsTopic()
         self._is_copied = False
         self._has_news = False
+        self._is_reported = False
         self._heartbeat: Heartbeat | None = None
 
     def _reconnect(self) -> None:
@@ -60,11 +65,17 @@ class Neighbour:
             self._heartbeat = heartbeat and heartbeat.received_at(round(time.time(), 3))
             self._has_news |= agreed != self._agrees()
         if self._follower.is_current and (STATE in changed or not was_current):
-            # A site that has gone back to an earlier release leaves its last reports behind.
-            is_outdated = self._heartbeat is not None and self._heartbeat.outdated is None
-            self._reports.see({} if is_outdated else self.known.state, is_news=was_current)
+            self._reports.see(self.known.state, is_news=was_current)
+        self._report_missing_heartbeat()
         self._has_news |= bool(sites)
         return [site for site in sorted(sites) if self.known.is_whole(site)]
+
+    def _report_missing_heartbeat(self) -> None:
+        """A site writes its first heartbeat before its announcement, so no outage explains a missing one."""
+        is_missing = self._follower.is_current and self._heartbeat is None and self.name in self.known.by_site
+        if is_missing and not self._is_reported:
+            LOG.error("%s: %s", self._settings.site, NO_HEARTBEAT.format(self.name))
+        self._is_reported = is_missing
 
     def _agrees(self) -> bool:
         """New links are in a heartbeat before the table changes, and in the announcement only after that."""
@@ -76,11 +87,6 @@ class Neighbour:
             return None
         marks = {site: mark for site, mark in self._heartbeat.watermarks.items() if self.known.is_whole(site)}
         return replace(self._heartbeat, watermarks=marks)
-
-    @property
-    def has_no_heartbeat(self) -> bool:
-        """Whether it has announced itself without a heartbeat, as before version 0.3."""
-        return self._follower.is_current and self._heartbeat is None and self.name in self.known.by_site
 
     def changes(self, copy: SealedTable) -> tuple[Entries, int] | None:
         """What brings this site's copy of its table up to date, and the generation; None if there is no news."""

@@ -1,7 +1,7 @@
 """Aggregated tables as records of compacted topics: one for each entry, and a *seal* with the hash of all.
 
-A site's own table is in `interests`, with keys `~KEY/0`, which earlier releases take for parts of an unknown site and
-ignore. `routes` has its copy of each neighbour's entries, with keys `NEIGHBOUR/KEY`. A seal's `KEY` is empty.
+A site's own table is in `interests`, with keys `~KEY/0`. `routes` has its copy of each neighbour's entries, with
+keys `NEIGHBOUR/KEY`. A seal's `KEY` is empty.
 """
 
 from __future__ import annotations
