@@ -39,8 +39,9 @@ def test_options_outrank_the_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        ("a: [", "is not YAML"),
-        ("- 1", "a pipeline is a mapping"),
+        ("a: [", "cannot be read: while parsing"),
+        ("- 1", "must be a mapping"),
+        ("fields:\n  a: {path: /a}\n  b: {path: /b}\n  a: /c\n", "'a' occurs twice"),
         ("source: {path: '.'}\nsubscriptions: a.txt\nunknown_setting: 1\n", "unknown_setting"),
         ("source: .\nsubscriptions: a.txt\ncheckpoint: c\ntrigger: soon\n", "it must be available_now, or the seconds"),
         ("source: .\nsubscriptions: a.txt\ncheckpoint: c\ntrigger: -5\n", "trigger is -5"),

@@ -94,6 +94,7 @@ class TestMake:
             (["bib", "--doc", "depth=3"], "unknown parameter 'depth'"),
             (["bib", "--query", "wildcard=lots"], "wildcard is 'lots'"),
             (["bib", "--query", "wildcard={"], "neither number nor word"),
+            (["bib", "--doc", "repeats={author: 1, author: 2}"], "'author' occurs twice"),
             (["bib", "--query", "wildcard"], "is not NAME=VALUE"),
             (["feeds", "--subscriptions-as", "txt"], "txt cannot bind"),
             (["bib", "-q", "1000000", "--query", "predicates=0"], "there are only"),

@@ -183,7 +183,7 @@ def test_a_wrong_member_is_named() -> None:
         ("fields: {a: /a}\nfield_options: {namespace: {}}\n", "it may have namespaces"),
         ("fields: {a: /a}\nfield_options: {namespaces: {p: 7}}\n", "field 'a'"),
         ("fields: {a: {path: /a, type: int, decimal_mark: ,}}\n", "put a text with a comma in quotes"),
-        ("fields: {a: {path: (/a)[1]}}", "Put a path in quotes"),
+        ("fields: {a: {path: (/a)[1]}}", "Put a value in quotes"),
         ("fields: [", "cannot be read"),
     ],
 )

@@ -9,7 +9,6 @@ from importlib.resources import as_file, files
 from pathlib import Path
 from typing import Any
 
-import yaml
 from rich.console import Console
 from rich.syntax import Syntax
 from rich.table import Table
@@ -19,6 +18,7 @@ from sardonyx.broker import open_broker
 from sardonyx.cli import common
 from sardonyx.model import Document
 from sardonyx.system.locations import local_path
+from sardonyx.system.yaml_files import read_mapping
 
 _EXPLAINED = ("bright-bursts", "Fermi-GBM_Flt_Pos_2014-04-25T00_19_51.97_420077994_75-013.xml")
 """The subscription and the alert that the demonstration explains."""
@@ -71,7 +71,7 @@ def _show_notifications(out: Console, data: Path, rows: list[dict[str, Any]]) ->
     table.add_column("documents", justify="right")
     table.add_column("wants", overflow="fold", ratio=1)
     table.add_column("for example", overflow="ellipsis", no_wrap=True, style="dim", max_width=34)
-    for entry in yaml.safe_load((data / "subscriptions.yaml").read_text(encoding="utf-8"))["subscriptions"]:
+    for entry in read_mapping(data / "subscriptions.yaml")["subscriptions"]:
         name = entry["subscription_id"]
         table.add_row(name, str(counts[name]), Text(entry["description"]), Text(examples.get(name, "")))
     out.print(table)

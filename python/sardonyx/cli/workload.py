@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
-import yaml
 from rich.table import Table
 from rich.text import Text
 
@@ -17,6 +16,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
 from sardonyx.model import DeadLetter, Document
+from sardonyx.system import yaml_files
 
 # The commands import the generators when they run, so that other commands start without them.
 if TYPE_CHECKING:
@@ -182,7 +182,10 @@ def _sample(document: Document | DeadLetter) -> bytes:
 
 def _parameters(given: dict[str, str]) -> dict[str, Any]:
     """The values of NAME=VALUE options: numbers, `true` and `false`, `null`, or `{author: [1, 4]}` for repeats."""
-    try:
-        return {name: yaml.safe_load(text) for name, text in given.items()}
-    except yaml.YAMLError:
-        raise SettingsError(f"the parameters {', '.join(given)} have a value that is neither number nor word") from None
+    values = {}
+    for name, text in given.items():
+        try:
+            values[name] = yaml_files.load(text)
+        except ValueError as error:
+            raise SettingsError(f"the parameter {name} has a value that is neither number nor word: {error}") from None
+    return values

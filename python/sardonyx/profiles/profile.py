@@ -12,7 +12,6 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
-import yaml
 from pydantic import Field, model_validator
 
 from sardonyx._core import is_json
@@ -30,6 +29,7 @@ from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.profiles.rule_terms import DocumentType, FinishedRule, Payable, Payments, Record, RuleField
 from sardonyx.settings import BrokerSettings, Limits, Settings
 from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system.yaml_files import read_mapping
 
 __all__ = ["Entry", "Example", "Facts", "Profile"]
 
@@ -477,17 +477,10 @@ def _included() -> list[Profile]:
 def _load(name: str) -> Profile:
     is_name = re.fullmatch(r"[\w-]+", name) is not None
     folder = _FOLDER / name if is_name and (_FOLDER / name / _FILE).is_file() else Path(name)
-    try:
-        said: Any = yaml.safe_load((folder / _FILE).read_text(encoding="utf-8"))
-    except FileNotFoundError:
+    if not (folder / _FILE).exists():
         known = ", ".join(Profile.names())
-        raise SettingsError(
-            f"there is no profile {name!r}; there are {known}, and folders of your own with a {_FILE}"
-        ) from None
-    except yaml.YAMLError as error:
-        raise SettingsError(f"{folder / _FILE} is not YAML: {error}") from None
-    if not isinstance(said, dict):
-        raise SettingsError(f"{folder / _FILE} holds no fields")
+        raise SettingsError(f"there is no profile {name!r}; there are {known}, and folders of your own with a {_FILE}")
+    said = read_mapping(folder / _FILE, "profile")
     return Profile(**{**said, "name": folder.resolve().name, "folder": str(folder)})
 
 

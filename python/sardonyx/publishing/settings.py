@@ -5,9 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Literal, Self
 
-import yaml
 from pydantic import Field, model_validator
 
 from sardonyx.errors import SettingsError
@@ -16,8 +15,9 @@ from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.store.feeds import AddedStream
 from sardonyx.store.reference_data.settings import LookupSettings
 from sardonyx.store.scope import Tenant
+from sardonyx.system.yaml_files import read_mapping
 
-__all__ = ["PublishingSettings", "StreamRules", "read_file"]
+__all__ = ["PublishingSettings", "StreamRules"]
 
 _COPIES_BYTES, _TENANT_COPIES_BYTES = 64 * 2**20, 2**20
 """The defaults of `result_copies_bytes` in the data folder."""
@@ -138,21 +138,9 @@ class PublishingSettings(Settings, frozen=True):
     @classmethod
     def read(cls, path: str | os.PathLike[str]) -> Self:
         """This part of the service's YAML file; the rest is left for the service to check. Raises `SettingsError`."""
-        said = {name: value for name, value in read_file(path).items() if name in cls.model_fields}
+        said = {name: value for name, value in read_mapping(path).items() if name in cls.model_fields}
         if isinstance(streams := said.get("streams"), dict):
             for stream in streams.values():
                 if isinstance(stream, dict):
                     stream.pop("sources", None)
         return cls(**said)
-
-
-def read_file(path: str | os.PathLike[str]) -> dict[str, Any]:
-    """The content of a settings file. Raises `SettingsError`."""
-    try:
-        with open(path, encoding="utf-8") as file:
-            said = yaml.safe_load(file) or {}
-    except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:
-        raise SettingsError(f"{os.fspath(path)}: {error}") from None
-    if not isinstance(said, dict):
-        raise SettingsError(f"{os.fspath(path)}: it must be a mapping of settings to values")
-    return said

@@ -19,6 +19,7 @@ from sardonyx.subscriptions.kinds import MAX_COLUMNS, MISSPELLED, SERVICE_FIELDS
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.switches import is_switch
 from sardonyx.subscriptions.tabular import SubscriptionBatch, from_table
+from sardonyx.system.json_objects import RepeatedNameError, check_names
 
 __all__ = [
     "BATCH_BYTES",
@@ -160,11 +161,22 @@ def from_columns(table: pa.Table, path: Path, options: ReadOptions, locate: Call
         rows = from_table(with_plain_languages(table), options.defaults, locate).table
     except InvalidFieldError as error:
         raise SubscriptionFileError(f"{path}: {error.message}") from None
+    _check_prefixes(rows["namespaces"], locate)
     service_fields = [name for name in SERVICE_FIELDS if name in table.column_names] if options.for_service else []
     options.switches.add_table(table.drop_columns(service_fields), rows["subscription_id"])
     for name in service_fields:
         rows = rows.append_column(name, _as_text(table, name, path))
     return SubscriptionBatch(rows, locate=locate)
+
+
+def _check_prefixes(namespaces: pa.ChunkedArray, locate: Callable[[int], str]) -> None:
+    """Raise `SubscriptionFileError` for a cell that binds a prefix twice, of which the core would keep the last URI."""
+    for cell in namespaces.unique().drop_null().to_pylist():
+        try:
+            check_names(cell)
+        except RepeatedNameError as error:
+            place = locate(pc.index(namespaces, cell).as_py())
+            raise SubscriptionFileError(f"{place}: namespaces: {error}; put its URIs in one list") from None
 
 
 def _as_text(table: pa.Table, name: str, path: Path) -> Any:

@@ -15,6 +15,7 @@ from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.records import Record, from_document, from_objects
 from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
+from sardonyx.system.json_objects import DECODER
 
 __all__ = ["has_subscriptions", "read_json", "read_jsonl"]
 
@@ -22,16 +23,6 @@ _SPACE = re.compile(r"[ \t\r\n]*")
 _ARRAY = re.compile(rb"\s*\[\s*\{")
 _WINDOW = 1 << 16
 _SNIFFED_BYTES = 8 << 20
-
-
-def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    value = dict(pairs)
-    if len(value) != len(pairs):
-        raise ValueError("a name occurs twice in one object")
-    return value
-
-
-_DECODER = json.JSONDecoder(object_pairs_hook=_without_duplicates)
 
 
 def _reason(error: json.JSONDecodeError) -> str:
@@ -60,7 +51,7 @@ def _lines(file: IO[str], path: Path, options: ReadOptions) -> Iterator[Record]:
         if not line:
             continue
         try:
-            value = _DECODER.decode(line)
+            value = DECODER.decode(line)
         except (ValueError, RecursionError) as error:
             reason = _reason(error) if isinstance(error, json.JSONDecodeError) else error
             value = InvalidFieldError(f"not a JSON object: {reason}")
@@ -129,7 +120,7 @@ class _Scanner:
         self._peek()
         while True:
             try:
-                value, end = _DECODER.raw_decode(self._text, self._at)
+                value, end = DECODER.raw_decode(self._text, self._at)
             except json.JSONDecodeError as error:
                 if error.msg.startswith("Unterminated") or len(self._text) - error.pos < 16:  # cut by the window
                     self._options.check(self._path, row_size=len(self._text) - self._at)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from operator import itemgetter
@@ -16,6 +14,7 @@ from sardonyx.subscriptions.kinds import DELIVERY_FIELDS, SUBSCRIPTIONS
 from sardonyx.subscriptions.logged import LoggedWarning
 from sardonyx.subscriptions.switches import SwitchTally, is_switch
 from sardonyx.subscriptions.tabular import FIELDS, subscription_of
+from sardonyx.system.json_objects import DECODER, RepeatedNameError
 
 __all__ = ["RowReader"]
 
@@ -223,11 +222,16 @@ def _from_fields(
 ) -> Subscription:
     """None stands for the default. Many databases hold flags as 0 and 1, and namespaces as JSON text.
 
-    Invalid values are kept, for `tabular.check` to refuse.
+    Invalid values are kept, for `tabular.check` to refuse. Raises `InvalidFieldError` if the JSON repeats a prefix.
     """
     if isinstance(namespaces, str):
-        with suppress(ValueError, RecursionError):
-            namespaces = json.loads(namespaces or "null")
+        try:
+            namespaces = DECODER.decode(namespaces or "null")
+        except RepeatedNameError as error:
+            name = subscription_id if isinstance(subscription_id, str) else None
+            raise InvalidFieldError(f"namespaces: {error}", subscription_id=name) from None
+        except (ValueError, RecursionError):
+            pass
     if language is None:
         language = "xpath"
     return Subscription(

@@ -1,9 +1,13 @@
-"""YAML files, read from parser events: no tree of the whole file is built, and depth and aliases are bounded."""
+"""YAML files, read from parser events: no tree of the whole file is built, and depth and aliases are bounded.
+
+The loader of settings would build that tree, and would read `id: 007` as a number.
+"""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 from typing import IO, Any
 
@@ -15,6 +19,7 @@ from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.records import Record, from_document
 from sardonyx.subscriptions.tabular import FLAGS, SubscriptionBatch, notices
+from sardonyx.system.yaml_files import advice
 
 __all__ = ["read_yaml"]
 
@@ -32,18 +37,30 @@ def read_yaml(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
 
     Scalars count as written (`id: 007` is "007"), `null` and `~` as absent.
     """
-    try:
-        with text.opened(path, options, by_line=False) as (file, warnings):
-            yield from notices(*warnings)
+    with text.opened(path, options, by_line=False) as (file, warnings):
+        yield from notices(*warnings)
+        try:
             yield from from_document(_Parser(file.buffer, path, options).entries(), path, options)
-    except yaml.MarkedYAMLError as error:
-        line = "" if error.problem_mark is None else f":{error.problem_mark.line + 1}"
-        context = "" if error.context_mark is None else f" ({error.context} from line {error.context_mark.line + 1})"
-        if any(f"{before}\u00a0" in text.head(path) for before in ":-\n"):
-            context += "; the file has no-break spaces (U+00A0), which YAML does not take for spaces"
-        raise SubscriptionFileError(f"{path}{line}: not valid YAML: {error.problem}{context}") from None
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        raise SubscriptionFileError(f"{path}: {error}") from None
+        except yaml.MarkedYAMLError as error:
+            raise _syntax_error(error, file, path) from None
+        except (yaml.YAMLError, ValueError, RecursionError) as error:
+            raise SubscriptionFileError(f"{path}: {error}{advice(error)}") from None
+
+
+def _syntax_error(error: yaml.MarkedYAMLError, file: IO[str], path: Path) -> SubscriptionFileError:
+    place = str(path)
+    if (mark := error.problem_mark) is not None:
+        place += f":{mark.line + 1}"
+        file.seek(0)
+        character = next(islice(file, mark.line, None), "")[mark.column : mark.column + 1]
+        # Unlike PyYAML's parser, that of libyaml does not name the character.
+        error.problem = (error.problem or "").replace("found character that", f"found character {character!r} that")
+    context = "" if error.context_mark is None else f" ({error.context} from line {error.context_mark.line + 1})"
+    if any(f"{before}\u00a0" in text.head(path) for before in ":-\n"):
+        remedy = "; the file has no-break spaces (U+00A0), which YAML does not take for spaces"
+    else:
+        remedy = advice(error)
+    return SubscriptionFileError(f"{place}: not valid YAML: {error.problem}{context}{remedy}")
 
 
 class _Parser:

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 import pyarrow as pa
-import yaml
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.dtd import Grammar, read
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, from_table
+from sardonyx.system import yaml_files
 from sardonyx.workloads import (
     document_generator,
     join_generator,
@@ -193,7 +193,7 @@ def describe(name: str) -> SetDescription:
     if name not in SETS:
         raise SettingsError(f"there is no set {name!r}; the sets are {', '.join(SETS)}; a DTD is a file NAME.dtd")
     text = (files("sardonyx.workloads") / "data" / f"{name}.yaml").read_text(encoding="utf-8")
-    said: dict[str, Any] = yaml.safe_load(text)
+    said: dict[str, Any] = yaml_files.load(text)
     said["dtds"] = tuple(said.get("dtds", ()))
     said["records"] = tuple(said.get("records", ()))
     return SetDescription(name, **said)

@@ -139,6 +139,8 @@ def test_each_refused_row_has_its_place_and_stops_nothing(client):
         ({"headers": "hunter2"}, "headers must be a JSON object"),
         ({"headers": ["ab"]}, "headers must be a JSON object"),
         ({"headers": '""'}, "headers must be a JSON object"),
+        ({"headers": '{"X-Team": "hunter2", "X-Team": "b"}'}, "'X-Team' occurs twice"),
+        ({"headers": [["X-Team", "hunter2"], ["X-Team", "b"]]}, "'X-Team' occurs twice"),
         ({"headers": {"Host": "hunter2"}}, "reserved"),
         ({"headers": {"X-Team": 1}}, "headers: "),
         ({"owner": "nobody"}, "must be another endpoint"),
@@ -153,7 +155,7 @@ def test_each_refused_row_has_its_place_and_stops_nothing(client):
         ({"endpoint_id": "a b"}, "not a valid endpoint name"),
         ({"endpoint_id": "@nobody:a"}, "not a valid endpoint name"),
         ({"endpoint_id": None}, "endpoint_id must be"),
-        ({"endpoint_id": "good"}, "given again at endpoints.jsonl:28"),
+        ({"endpoint_id": "good"}, "given again at endpoints.jsonl:30"),
     ]
     rows = [{"endpoint_id": f"e{at}", "url": HOOK, **fields} for at, (fields, _) in enumerate(wrong)]
     answer = send(client, LINES, lines(*rows, [], {"id": "good", "url": HOOK}))

@@ -136,6 +136,8 @@ def test_bad_rows_are_refused_with_their_lines(client: TestClient) -> None:
     assert list(exported(client)) == ["7"]
     assert send(client, f"{CSV}; charset=windows-1251", "id,query\nя,/a".encode("cp1251"))["warnings"] == []
     assert list(exported(client)) == ["7", "я"]
+    (twice,) = send(client, CSV, 'id,query,area\n8,/a,"{""type"": 1, ""type"": 2}"')["refused"]
+    assert "area: the name 'type' occurs twice" in twice["message"]
     assert send(client, LINES, '{"id": [], "x": 1}\n{"id": "\\ud800", "query": "/a"}')["refused_count"] == 2
 
 

@@ -13,7 +13,6 @@ pytest.importorskip("pyspark")
 from click.testing import CliRunner
 
 from sardonyx.cli import main
-from sardonyx.cli.run import read_yaml
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.portability import to_arrow
@@ -193,12 +192,6 @@ def test_a_misleading_field_and_transformation_get_one_warning_each(spark, tmp_p
     with pytest.warns(UserWarning, match="paid = 'true'") as told:
         run_pipeline(settings(tmp_path, fields={"paid": "/order/paid = true()"}), None, spark)
     assert len([each for each in told if "paid = 'true'" in str(each.message)]) == 2
-
-
-def test_a_field_that_is_named_twice_gets_a_warning(tmp_path, capsys):
-    drop(tmp_path, "p.yaml", "fields:\n  a: {path: /a}\n  b: {path: /b}\n  a: /c\n")
-    assert read_yaml(tmp_path / "p.yaml")["fields"]["a"] == "/c"
-    assert capsys.readouterr().err.endswith("p.yaml:4: 'a' occurs twice, and only this last one counts\n")
 
 
 def test_times_as_text_are_exact_in_any_zone_of_the_session(spark):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 from typing import Annotated, Any
 
 from pydantic import Field, model_validator
@@ -17,6 +16,7 @@ from sardonyx.notification_ids import IdRule
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, Settings
 from sardonyx.system.variables import expand
+from sardonyx.system.yaml_files import read_mapping
 
 __all__ = ["TOPICS", "SiteSettings"]
 
@@ -216,14 +216,7 @@ class SiteSettings(Settings, frozen=True):
     @classmethod
     def read(cls, path: str | os.PathLike[str]) -> SiteSettings:
         """The site that a YAML file describes; raises `SettingsError`."""
-        import yaml
-
-        try:
-            value = yaml.safe_load(Path(path).read_text(encoding="utf-8"))
-        except (yaml.YAMLError, UnicodeDecodeError) as error:
-            raise SettingsError(f"{path} is not YAML: {error}") from error
-        if not isinstance(value, dict):
-            raise SettingsError(f"{path} holds {type(value).__name__}; a site is a mapping of settings")
+        value = read_mapping(path)
         try:
             return cls(**value)
         except SettingsError as error:

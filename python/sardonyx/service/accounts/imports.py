@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator
 from functools import partial
 
@@ -18,6 +17,7 @@ from sardonyx.subscriptions.cautions import caution
 from sardonyx.subscriptions.columns import as_cell
 from sardonyx.subscriptions.sources import LazyBatches
 from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, rejection
+from sardonyx.system.json_objects import DECODER, RepeatedNameError
 
 __all__ = ["with_options"]
 
@@ -90,7 +90,9 @@ def _parsed(name: str, cell: str) -> str | float | None:
     if name in ("endpoint", "once_per") or not cell.strip():
         return cell.strip() or None
     try:
-        return as_cell(json.loads(cell)) or None if name == "area" else float(cell)
+        return as_cell(DECODER.decode(cell)) or None if name == "area" else float(cell)
+    except RepeatedNameError as error:
+        raise ValueError(f"{name}: {error}") from None
     except (ValueError, RecursionError):
         needed = "GeoJSON" if name == "area" else "a number such as 90 or 1.5"
         raise ValueError(f"{name} is {cell[:60]!r}; it must be {needed}") from None

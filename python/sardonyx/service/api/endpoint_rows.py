@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -17,6 +16,7 @@ from sardonyx.service.api.models import EndpointFields, EndpointState
 from sardonyx.store import records
 from sardonyx.subscriptions.kinds import RowKind
 from sardonyx.subscriptions.tabular import SubscriptionBatch
+from sardonyx.system.json_objects import DECODER, RepeatedNameError, object_of
 
 __all__ = ["ENDPOINTS", "line_of", "read_rows"]
 
@@ -91,8 +91,10 @@ def _parsed(name: str, cell: str) -> Any:
     if name not in ("digest_at", "headers") or not cell:
         return cell or None
     try:
-        value = json.loads(cell)
+        value = DECODER.decode(cell)
         return value if name == "digest_at" else _headers(value)
+    except RepeatedNameError as error:
+        raise ValueError(f"{name}: {error}") from None
     except (ValueError, TypeError, RecursionError):
         needed = "times such as 08:00 18:00" if name == "digest_at" else 'a JSON object such as {"X-Team": "sales"}'
         raise ValueError(f"{name} must be {needed}") from None
@@ -114,4 +116,5 @@ def _headers(value: object) -> dict[str, Any]:
     """Arrow gives a map as pairs, and a struct with null for the names of other rows. Raises as `dict` does."""
     if not (isinstance(value, dict) or (isinstance(value, list) and all(isinstance(it, list) for it in value))):
         raise TypeError("neither an object nor pairs")
-    return {key: it for key, it in dict(value).items() if it is not None}
+    members = value if isinstance(value, dict) else object_of(value)
+    return {key: it for key, it in members.items() if it is not None}

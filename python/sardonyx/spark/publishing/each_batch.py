@@ -17,7 +17,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.errors import SettingsError
-from sardonyx.publishing.settings import PublishingSettings, read_file
+from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import SettingsMismatchError
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import require_classic
@@ -29,6 +29,7 @@ from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress
 from sardonyx.store import pipelines, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
 from sardonyx.store.pipelines import Counts, Options, Run
+from sardonyx.system.yaml_files import read_mapping
 
 __all__ = ["PublishEachBatch", "publish_each_batch"]
 
@@ -87,7 +88,7 @@ def publish_each_batch(
     takes_records(payload, document_id)
     if connections < 1:
         raise SettingsError(f"connections is {connections}; it must be at least 1")
-    said = read_file(service)
+    said = read_mapping(service)
     driver = Driver(said.get("store"), said.get("schema"), PublishingSettings.read(service), Path(service))
     try:
         key = pipelines.find(driver.store, f"pipeline:{pipeline}")
