@@ -1,7 +1,5 @@
 """Commands import only what they need, and deferred imports change nothing for programs."""
 
-import ast
-import inspect
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -11,7 +9,6 @@ import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner
 
-import sardonyx
 from sardonyx.cli import main, startup
 from sardonyx.subscriptions import columnar
 
@@ -23,7 +20,7 @@ runpy.run_module("sardonyx", run_name="__main__", alter_sys=True)
 _THREADS = """
 import operator, pickle, sardonyx
 from concurrent.futures import ThreadPoolExecutor
-names = ["inputs.reading.read_documents", "joins.engine.JoinEngine", "registering", *sardonyx.__all__]
+names = ["errors.SettingsError", *sardonyx.__all__]
 with ThreadPoolExecutor(len(names)) as pool:
     list(pool.map(lambda name: operator.attrgetter(name)(sardonyx), names))
 assert pickle.loads(pickle.dumps(sardonyx.Limits(depth=7))).depth == 7
@@ -75,12 +72,6 @@ def test_a_script_that_calls_main_keeps_numpy_and_pandas(program, expected, monk
 
 def test_several_threads_may_be_the_first_to_use_the_package():
     run(_THREADS)
-
-
-def test_type_checkers_see_the_deferred_names():
-    block = next(node for node in ast.parse(inspect.getsource(sardonyx)).body if isinstance(node, ast.If))
-    seen = {line.module.removeprefix("sardonyx."): tuple(alias.name for alias in line.names) for line in block.body}
-    assert seen == sardonyx._DEFERRED
 
 
 @pytest.mark.parametrize(("words", "completed"), [("ma", "match"), ("match --js", "--json"), ("index bu", "build")])

@@ -1,0 +1,29 @@
+# The public names. `__init__.py` reads this file, and imports each name on first use.
+
+from . import errors as errors
+from ._core import __version__ as __version__
+from .broker import Broker as Broker
+from .broker import check as check
+from .errors import SardonyxError as SardonyxError
+from .explanation import Explanation as Explanation
+from .fields import Fields as Fields
+from .inputs.json_mapping import json_as_xml as json_as_xml
+from .inputs.reading import read_documents as read_documents
+from .model import DeadLetter as DeadLetter
+from .model import Document as Document
+from .model import MatchedNode as MatchedNode
+from .model import Notification as Notification
+from .model import Subscription as Subscription
+from .quoting import literal as literal
+from .reports import MatchReport as MatchReport
+from .reports import MatchResult as MatchResult
+from .reports import PublishReport as PublishReport
+from .reports import PublishTables as PublishTables
+from .reports import RegisterReport as RegisterReport
+from .settings import BrokerSettings as BrokerSettings
+from .settings import JoinSettings as JoinSettings
+from .settings import Limits as Limits
+from .settings import XPushSettings as XPushSettings
+from .tables.reading import Tables as Tables
+from .tables.reading import TablesReport as TablesReport
+from .tables.reading import read_tables as read_tables
