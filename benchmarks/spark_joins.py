@@ -163,7 +163,7 @@ def _ours(spark: SparkSession, folder: Path, window_us: int) -> list[Batch]:
         write_joined=write_joined,
         joins=JoinSettings(results=False),
     )
-    each._backlog = None  # each file stands for a batch that arrives by itself
+    each._joins._backlog = None  # each file stands for a batch that arrives by itself
 
     def on_batch(batch: DataFrame, batch_id: int) -> None:
         began = time.perf_counter()

@@ -23,8 +23,8 @@ from sardonyx.generations import pin, publish_generation
 from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.buckets.task import labels
-from sardonyx.spark.pipeline.jobs import Hooks
 from sardonyx.spark.portability import SPARK
+from sardonyx.spark.streams.each_batch import EachBatch
 from tests.spark.spark_support import configured, drop
 from tests.support.drivers.join_buckets import Oracle, counted, table_of
 from tests.support.generators.mixed_joins import SETTINGS, START, mixed_stream
@@ -97,7 +97,7 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, mo
         monkeypatch.undo()
         raise RuntimeError("Python worker failed to connect back.")
 
-    monkeypatch.setattr(Hooks, "batch", slow_start)
+    monkeypatch.setattr(EachBatch, "__call__", slow_start)
     with configured(spark, STATE_STORE):
         run_pipeline(PipelineSettings(**places, joins_on="executors"), reports.append, spark)
     drop(tmp_path / "in", "ship", "<ship><id>1</id></ship>")

@@ -313,21 +313,6 @@ def test_uncertain_rows_of_a_table_are_marked_or_warned_of(spark, tmp_path, capl
     assert "timestamps have decided: 1" in caplog.text
 
 
-@pytest.mark.filterwarnings("ignore:.* is deprecated; use :DeprecationWarning")
-def test_the_released_join_stream_keeps_its_columns_and_warns_of_a_tie(spark, tmp_path, caplog):
-    from sardonyx.spark import JoinStream
-
-    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS[:1])
-    publish_generation(oracle.broker, tmp_path / "g")
-    add_files(tmp_path / "in", ORDERS[:2] + documents("ship", [0], 0) + documents("later", [0], 5000))
-    frame = spark.read.schema(SCHEMA).parquet(str(tmp_path / "in"))
-    dated = frame.withColumn("timestamp", sf.timestamp_micros("timestamp"))
-    with JoinStream(tmp_path / "g", tmp_path / "state").joined(dated, 0) as batch:
-        assert "uncertainty" not in batch.results.columns
-    assert "timestamps have decided: 1" in caplog.text
-    assert caplog.text.count("JoinStream does not wait for a backlog") == 1
-
-
 def test_a_running_pipeline_keeps_its_columns_and_warns_until_uncertainty_is_asked_for(spark, tmp_path, caplog):
     drop(tmp_path, "s.json", json.dumps([{"id": "unshipped", "query": QUERIES["unshipped"], "language": "xscl"}]))
     source = {"path": f"{tmp_path}/in", "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}

@@ -67,7 +67,7 @@ def test_random_scenarios_in_a_stream_that_is_begun_again_are_as_defined(spark, 
             joins=JoinSettings(lateness=timedelta(microseconds=LATENESS_US)),
             **COLUMNS,
         )
-        each._backlog = None  # each file stands for a batch that arrives by itself
+        each._joins._backlog = None  # each file stands for a batch that arrives by itself
 
         def on_batch(batch: Any, batch_id: int) -> None:
             refused.extend(apply(broker, batches[batch_id][0]))

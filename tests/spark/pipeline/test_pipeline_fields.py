@@ -11,12 +11,15 @@ import yaml
 
 pytest.importorskip("pyspark")
 from click.testing import CliRunner
+from pyspark.sql.types import StructType
 
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.sinks.messages import as_messages
+from sardonyx.spark.sinks.results import store_fields, stored_fields
 from tests.spark.spark_support import configured, drop
 
 FIELDS = {
@@ -224,3 +227,14 @@ def test_a_wrong_field_is_refused_before_spark_starts(tmp_path, fields, message)
 def test_paths_use_the_prefixes_of_the_profile(tmp_path):
     given = settings(tmp_path, source={"path": "in", "profile": "voevent"}, fields={"role": "/voe:VOEvent/@role"})
     assert given.typed_fields().names == ("role",)
+
+
+def test_a_record_of_columns_under_the_former_name_is_read_and_then_replaced(spark, tmp_path):
+    directory, former = HadoopPath(spark, str(tmp_path)), StructType().add("n", "int")
+    for fields in (StructType().add("n", "long"), StructType()):
+        store_fields(directory, StructType())
+        (tmp_path / "_SARDONYX_FIELDS").write_text(former.json())
+        assert stored_fields(directory) == former
+        store_fields(directory, fields)
+        assert stored_fields(directory) == fields
+        assert not (tmp_path / "_SARDONYX_FIELDS").exists()

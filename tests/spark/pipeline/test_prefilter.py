@@ -24,7 +24,6 @@ from sardonyx.store.status import Status
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.suspension import pause, suspend
 from sardonyx.system.storage import LocalFolder
-from tests.support.databases import sql
 from tests.support.formats import alert, atom, cancel, edxl, invoice, sbdh
 
 pytest.importorskip("pyspark")
@@ -112,8 +111,6 @@ def test_an_area_needs_only_the_outlines_of_unwanted_alerts(selection: Selection
     assert outlined(minor, stream="other") == []
     with patch.object(task, "_outlines", lambda: None):  # executors without the extra
         assert selection.wanted(minor) == [minor]
-    sql(tmp_path / "sardonyx.db", "DROP TABLE sardonyx_alert_outline")  # the store of an earlier release
-    assert Selection(selection.store).wanted(minor) == [minor]
     selection.store.unregister("near")
     assert selection.rows(minor)[0]["payload"] is None
 

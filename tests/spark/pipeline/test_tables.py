@@ -35,6 +35,7 @@ from sardonyx.spark.sources.files import TaskInput
 from sardonyx.spark.sources.reader import Split
 from sardonyx.spark.sources.storage import LocalStorage
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.upgrade import locate
 from sardonyx.spark.tasks.results import TableTask, runs_of
 from sardonyx.tables.converter import Converter
 from sardonyx.tables.layouts import LinkedTables
@@ -233,7 +234,7 @@ def test_a_changed_path_needs_confirming_unless_a_release_began_the_sink(
     spark, tmp_path, caplog, is_released, is_kafka
 ):
     sink = {"format": "kafka"} if is_kafka else str(tmp_path / "out")
-    checkpoint = Checkpoint(tmp_path / "state", joins=False, allow_state_loss=False)
+    checkpoint = Checkpoint(locate(tmp_path / "state"), joins=False, allow_state_loss=False)
 
     def start(path, **more):
         given = {"subscriptions": "s", "fields": {"n": path}, "sink": sink, "checkpoint": "state"}

@@ -12,6 +12,7 @@ from sardonyx import JoinSettings
 from sardonyx.generations import clean, pinned_batches
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import FollowedSubscriptions
+from sardonyx.spark.streams.upgrade import locate
 from tests.spark.joins.join_support import LIMITS, Driver, documents_of
 from tests.support.oracles.join_queries import Message
 from tests.support.storage import Crash, MemoryFileSystem, crash, lose_local_disk
@@ -27,7 +28,7 @@ def _no_power_cuts(monkeypatch):
 class RemoteDriver(Driver):
     def restart(self) -> None:
         lose_local_disk()
-        self.guard = Checkpoint("memory://lake/state", joins=True, allow_state_loss=False)
+        self.guard = Checkpoint(locate("memory://lake/state"), joins=True, allow_state_loss=False)
         self.checkpoint, self.store = self.guard.folder, self.guard.folder / "sardonyx-index"
         self.followed = FollowedSubscriptions(SUBSCRIPTIONS, self.store, LIMITS)
         super().restart()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,6 +18,7 @@ from sardonyx.spark import PipelineSettings, match_each_batch, matcher, read_res
 from sardonyx.spark.sinks.kafka import checkpoint_id
 from sardonyx.spark.sinks.writing import open_sink
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.upgrade import locate
 from tests.releases.writers.spark import DOCUMENTS, SUBSCRIPTIONS, put
 from tests.spark.spark_support import configured, contents, drop, pairs
 
@@ -112,7 +112,7 @@ def test_a_replay_whose_files_are_gone_keeps_its_results_and_join_state(spark, f
 
 
 def test_a_batch_that_spark_planned_again_is_no_replay(folder):
-    checkpoint = Checkpoint(folder / "state", joins=True, allow_state_loss=False)
+    checkpoint = Checkpoint(locate(folder / "state"), joins=True, allow_state_loss=False)
     assert checkpoint.written_documents(0) == 1
     drop(folder / "state" / "offsets", "0", "other offsets")
     assert checkpoint.written_documents(0) is None
@@ -120,7 +120,7 @@ def test_a_batch_that_spark_planned_again_is_no_replay(folder):
 
 def test_rewound_offsets_are_refused_but_lost_commits_are_not(spark, folder):
     state = folder / "state"
-    checkpoint = Checkpoint(state, joins=True, allow_state_loss=False)
+    checkpoint = Checkpoint(locate(state), joins=True, allow_state_loss=False)
     shutil.copy(state / "sardonyx-pins/0.json", state / "sardonyx-pins/2.json")
     drop(folder / "out" / "batch_id=2", "part-0", "")
     with pytest.raises(SettingsError, match="results up to batch 2"):
@@ -133,13 +133,13 @@ def test_rewound_offsets_are_refused_but_lost_commits_are_not(spark, folder):
 
 def test_a_stream_keeps_its_id_when_a_kafka_writer_names_the_checkpoint(folder):
     checkpoint_id(folder / "state")
-    checkpoint = Checkpoint(folder / "state", joins=True, allow_state_loss=False)
+    checkpoint = Checkpoint(locate(folder / "state"), joins=True, allow_state_loss=False)
     assert checkpoint.stream_id == json.loads((folder / "out" / "_SARDONYX").read_text())["run"]
 
 
 def test_a_sink_without_its_marker_keeps_its_layout(spark, folder):
     drop(folder / "other/batch_id=0/outcome=notification", "part-0", "")
-    checkpoint = Checkpoint(folder / "state", joins=True, allow_state_loss=False)
+    checkpoint = Checkpoint(locate(folder / "state"), joins=True, allow_state_loss=False)
     open_sink(spark, settings(folder, sink=str(folder / "other")), checkpoint).claim()
     assert (folder / "other" / "_sardonyx.json").exists()
 
@@ -165,7 +165,7 @@ def test_a_caller_may_skip_the_first_batch_and_restart(spark, tmp_path):
 
 def test_a_new_stream_into_kafka_warns_of_duplicates(spark, folder, caplog):
     for name, warns in (("state", False), ("new", True)):
-        checkpoint = Checkpoint(folder / name, joins=True, allow_state_loss=False)
+        checkpoint = Checkpoint(locate(folder / name), joins=True, allow_state_loss=False)
         open_sink(spark, settings(folder, sink={"format": "kafka"}), checkpoint)
         assert ("starts at batch 0" in caplog.text) == warns
 
@@ -203,14 +203,13 @@ def test_a_uri_without_a_file_system_is_refused(spark, original, tmp_path, monke
 
 def test_state_that_an_earlier_release_misplaced_is_found(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    opened = partial(Checkpoint, joins=False, allow_state_loss=False)
     for uri in (URI, "file:///state"):
         drop(Path(uri, "sardonyx-pins"), "0.json", "{}")
-    assert opened("file:///state").folder.path == tmp_path / "file:" / "state"
+    assert locate("file:///state").folder.path == tmp_path / "file:" / "state"
     with pytest.raises(SettingsError, match=f"{tmp_path}/unknown:/lake/d/x: give that path"):
-        opened(URI)
+        locate(URI)
     drop(tmp_path / "a%20b" / "offsets", "0", "")
-    assert opened("a b").logs.folder.path == tmp_path / "a%20b"
+    assert locate("a b").logs.folder.path == tmp_path / "a%20b"
 
 
 def test_source_and_sink_on_a_default_file_system_that_is_not_local(spark, folder, caplog):

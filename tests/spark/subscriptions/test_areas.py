@@ -12,10 +12,17 @@ import pytest
 pytest.importorskip("pyspark")
 
 from sardonyx import Limits, Subscription
-from sardonyx.compat import spark_frames
 from sardonyx.errors import GenerationError
 from sardonyx.generations import pin, unpin
-from sardonyx.spark import PipelineSettings, prepare, read_results, run_pipeline
+from sardonyx.spark import (
+    PipelineSettings,
+    dead_letter_rows,
+    matcher,
+    notification_rows,
+    prepare,
+    read_results,
+    run_pipeline,
+)
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.streams.followed import FollowedSubscriptions
 from sardonyx.spark.worker import IndexReference
@@ -83,11 +90,12 @@ def test_a_match_is_notified_dropped_or_undecided(store):
 
 
 @pytest.mark.filterwarnings("ignore:.*subscriptions with an area")
-def test_the_released_match_applies_areas(spark, store):
+def test_a_column_applies_areas(spark, store):
     rows = [("near", alert(storm=NEAR)), ("far", alert(storm=FAR)), ("coded", alert(storm=CODE))]
-    documents = spark.createDataFrame(rows, "document_id string, payload string").coalesce(1)
-    results = spark_frames.match(documents, store).where("subscription_id = 'here'").collect()
-    assert {row.document_id: row.outcome for row in results} == {"near": "notification", "coded": "dead_letter"}
+    documents = spark.createDataFrame(rows, "id string, payload string").coalesce(1)
+    matched = documents.select("id", matcher(store)("payload", document_id="id").alias("matches"))
+    for results, expected in ((notification_rows(matched), ["near"]), (dead_letter_rows(matched), ["coded"])):
+        assert [row.id for row in results.where("subscription_id = 'here'").collect()] == expected
 
 
 def test_a_replayed_batch_has_the_areas_of_its_first_attempt(store, tmp_path):

@@ -19,6 +19,6 @@ def has_deadlines(generation: Generation) -> bool:
     return bool(generation.joins) and _core.Index.load(generation.path, verify=False).has_deadlines
 
 
-def chosen_columns(rows: DataFrame, *, with_kind: bool = False, with_uncertainty: bool = False) -> DataFrame:
+def chosen_columns(rows: DataFrame, *, with_kind: bool, with_uncertainty: bool) -> DataFrame:
     """Rows of `schemas.JOINED_IN_FULL` without the optional columns that a sink does not expect."""
     return rows.drop(*(() if with_kind else KIND_AND_DUE.names), *(() if with_uncertainty else UNCERTAINTY.names))

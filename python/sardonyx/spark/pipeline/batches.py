@@ -1,30 +1,31 @@
-"""What a pipeline's stream does with each micro-batch, beyond what `EachBatch` does for any stream."""
+"""How the streams of the three kinds of pipeline match and write a micro-batch."""
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
+from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
-from sardonyx.generations import Generation
 from sardonyx.model import from_microseconds, to_microseconds
-from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.schemas import FILE_PATH
 from sardonyx.spark.settings import PipelineSettings
 from sardonyx.spark.sources.documents import PipelineSource
 from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.streams.checkpoint import Checkpoint
-from sardonyx.spark.streams.each_batch import EachBatch
+from sardonyx.spark.streams.followed import FollowedSubscriptions
+from sardonyx.spark.streams.handlers import BatchHandler, MatchColumn, MicroBatch
 from sardonyx.spark.tasks.results import ResultTask
 
 if TYPE_CHECKING:
     from sardonyx.spark.pipeline.prefilter.stage import Prefilter
 
-__all__ = ["PipelineBatch", "PrefilterBatch", "TableBatch", "keep_purpose", "matched_files"]
+__all__ = ["MatchHandler", "PrefilterHandler", "TableHandler", "keep_purpose", "matched_files"]
 
 _PURPOSE = "sardonyx-prefilter.json"
 """Marks a checkpoint whose pinned generations are those of a `prefilter`, or are empty because it writes `tables`."""
@@ -53,31 +54,18 @@ def matched_files(files: FileSource, listing: DataFrame, task: ResultTask) -> Da
     return files.map(listing, task.matches, schema.add(FILE_PATH, "string") if files.has_paths else schema)
 
 
-class PipelineBatch(EachBatch):
+@dataclass(frozen=True)
+class _SinkHandler(BatchHandler):
     """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
 
-    sink_grows = False
-    """Whether the sink takes further columns while the stream runs."""
     source: PipelineSource
+    checkpoint: Checkpoint
 
-    def __call__(self, batch: DataFrame, batch_id: int) -> None:
-        """Process a batch. The documents of a listing enter the JVM only for joins, and to check a replay."""
-        self._source_rows = batch
-        super().__call__(self.source.documents(batch), batch_id)
+    def documents(self, source_rows: DataFrame) -> DataFrame:
+        """The documents of a listing enter the JVM only for joins, and to check a replay."""
+        return self.source.documents(source_rows)
 
-    def _arrival_us(self, pinned_us: int) -> int:
-        return to_microseconds(self._arrival) if isinstance(self._arrival, datetime) else pinned_us
-
-    def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:
-        if self.source.files is None or documents.is_cached:  # joins have read the files already
-            return super()._matched(documents, matcher, arrival_us)
-        task = matcher._task(SparkSession.active(), self._profile, self._fields, self._findings)
-        return matched_files(self.source.files, self._source_rows, ResultTask(task, self._arrival_us(arrival_us)))
-
-    def _has_kind(self, generation: Generation) -> bool:
-        return self._has_deadlines(generation) if self.sink_grows else super()._has_kind(generation)
-
-    def _skips(self, documents: DataFrame, batch_id: int) -> bool:
+    def is_skipped(self, documents: DataFrame, batch_id: int) -> bool:
         if written := self.checkpoint.written_documents(batch_id):
             if (left := documents.count()) < written:
                 _LOG.warning(
@@ -91,25 +79,62 @@ class PipelineBatch(EachBatch):
         return False
 
 
-class PrefilterBatch(EachBatch):
+@dataclass(frozen=True)
+class MatchHandler(_SinkHandler):
+    """Matches the documents, in the tasks that read their files if it can."""
+
+    column: MatchColumn
+    write_results: Callable[[DataFrame, MicroBatch], None]
+
+    def match(self, batch: MicroBatch) -> DataFrame:
+        """The column `matches` with the documents, or with only their ids."""
+        column = self.column
+        if self.source.files is None or batch.joined.documents.is_cached:  # joins have read the files already
+            return column.add_to(batch)
+        task = batch.matcher._task(SparkSession.active(), column.profile, column.fields, column.findings)
+        arrival_us = to_microseconds(column.arrival) if isinstance(column.arrival, datetime) else batch.arrival_us
+        return matched_files(self.source.files, batch.source_rows, ResultTask(task, arrival_us))
+
+    def write(self, matched: DataFrame, batch: MicroBatch) -> None:
+        """Write the results and report them."""
+        self.write_results(matched, batch)
+
+
+@dataclass(frozen=True)
+class TableHandler(_SinkHandler):
+    """Loads tables. Its stream pins an empty generation, which gives a replay the same time and the same checks."""
+
+    arrival: datetime | None
+    load: Callable[[DataFrame, int, datetime], None]
+    """Gets the source's rows, the number of their batch, and their arrival."""
+
+    def match(self, batch: MicroBatch) -> DataFrame:
+        """The rows of the source, whose fields are read while they are written."""
+        return batch.source_rows
+
+    def write(self, matched: DataFrame, batch: MicroBatch) -> None:
+        """Write the tables and report them."""
+        arrival_us = batch.arrival_us if self.arrival is None else to_microseconds(self.arrival)
+        self.load(matched, batch.batch_id, from_microseconds(arrival_us))
+
+
+@dataclass(frozen=True)
+class PrefilterHandler(BatchHandler):
     """Decides which documents the service may need, with the store's current subscriptions."""
 
     prefilter: Prefilter
+    subscriptions: FollowedSubscriptions
+    report: Callable[[MicroBatch, dict[str, int]], None]
+    """Gets the counts of a batch that has been handed over."""
 
-    def _process(self, batch: DataFrame, batch_id: int) -> None:
-        self.prefilter.await_store(self._followed.refresh)
-        super()._process(batch, batch_id)
+    def prepare(self, spark: SparkSession, *, has_ticks: bool) -> None:  # noqa: ARG002
+        """Wait until the store can be read."""
+        self.prefilter.await_store(self.subscriptions.refresh)
 
-    def _matches(self, matcher: Matcher) -> Column:
-        return self.prefilter.column(matcher)
+    def match(self, batch: MicroBatch) -> DataFrame:
+        """The documents with the decision on each."""
+        return batch.joined.documents.select("*", self.prefilter.column(batch.matcher))
 
-
-class TableBatch(PipelineBatch):
-    """Loads tables. It pins an empty generation, which gives a replay the same time and the same checks.
-
-    Its `handle` gets the source's rows, and finds their time in `batch_arrival`.
-    """
-
-    def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:  # noqa: ARG002
-        self.batch_arrival = from_microseconds(self._arrival_us(arrival_us))
-        return self._source_rows
+    def write(self, matched: DataFrame, batch: MicroBatch) -> None:
+        """Hand the wanted documents over."""
+        self.report(batch, self.prefilter.hand_over(matched))

@@ -17,7 +17,7 @@ POLL_S = 0.2
 """How often the caller's thread looks for the end and for Ctrl-C."""
 
 
-def cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[], None]) -> Any:
+def cancellable(spark: SparkSession, work: Callable[[], Any]) -> Any:
     """Work whose Spark jobs Ctrl-C cancels."""
     tag, ended = f"sardonyx-{uuid.uuid4().hex}", threading.Event()
 
@@ -33,15 +33,15 @@ def cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[],
             spark.sparkContext.cancelJobsWithTag(tag)
             ended.wait(POLL_S)
 
-    return interruptible(tagged, cancel, poll)
+    return interruptible(tagged, cancel)
 
 
 def to_the_end(work: Callable[[], Any]) -> None:
     """Work that Ctrl-C lets finish, such as a commit."""
-    interruptible(work, lambda: None, lambda: None)
+    interruptible(work, lambda: None)
 
 
-def interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> Any:
+def interruptible(work: Callable[[], Any], stop: Callable[[], Any]) -> Any:
     """Work in a thread, so that Ctrl-C finds this one outside of a call to the JVM, whose connection it would break."""
     in_main = threading.current_thread() is threading.main_thread()
     # PySpark's own handler would cancel a batch in flight.
@@ -50,7 +50,7 @@ def interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callab
         job = executor.submit(work)
         try:
             while not wait([job], POLL_S).done:
-                poll()
+                pass
         finally:
             stop()
             if in_main:

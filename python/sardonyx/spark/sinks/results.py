@@ -18,8 +18,7 @@ That file also lists `kind` and `due`, once a batch has had subscriptions with d
 layout by outcome, notifications and dead letters share the column `kind`.
 
 Spark's readers skip that folder when they read the directory, but can be given the file in it. They never open
-`_SARDONYX_FIELDS`, which has the same content for readers of release 0.3.0. A stream also keeps its
-`changes.Definition` in that folder.
+`_SARDONYX_FIELDS`, which is all that release 0.3.0 wrote. A stream also keeps its `changes.Definition` in that folder.
 
 A pipeline without subscriptions has a directory in the flat layout for each table, whose `fields.json` lists all
 columns, including `document_id`. Without a checkpoint, one `_SARDONYX_FILES` above the tables lists all their files.
@@ -122,11 +121,12 @@ def _recorded_fields(content: bytes, path: str) -> StructType:
 
 def store_fields(directory: HadoopPath, fields: StructType) -> None:
     """Record the typed columns, because JSON has no types, and the files of a stream may have different columns."""
-    for name, own in ((FIELDS_FILE, SCHEMA_FOLDER), (_OLD_FIELDS, _OLD_FIELDS)):
-        if fields.names:
-            directory.write(name, fields.json())
-        elif directory.exists(name):
-            directory.delete(own)
+    if fields.names:
+        directory.write(FIELDS_FILE, fields.json())
+    if directory.exists(_OLD_FIELDS):  # it would count again once the other record is deleted
+        directory.delete(_OLD_FIELDS)
+    if not fields.names and directory.exists(FIELDS_FILE):
+        directory.delete(SCHEMA_FOLDER)
 
 
 def outcome_rows(results: DataFrame, generation: int) -> DataFrame:

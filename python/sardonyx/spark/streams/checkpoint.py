@@ -9,11 +9,9 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
-import os
 import time
 import uuid
-from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pyspark.sql import SparkSession
 
@@ -24,10 +22,9 @@ from sardonyx.spark.joins.state import FOLDER, oldest_batch
 from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.sources.logs import SparkLogs
-from sardonyx.system.locations import is_remote, uri_scheme
-from sardonyx.system.storage import Folder, LocalFolder, open_folder
+from sardonyx.system.storage import Folder
 
-__all__ = ["Checkpoint"]
+__all__ = ["Checkpoint", "CheckpointPlace"]
 
 _STREAM = "sardonyx-stream.json"
 """`query_id`: Spark's id of the query. `joins_from`: the batch since which joins have run, null if they are off.
@@ -40,48 +37,29 @@ _ALLOW = "set allow_state_loss (--allow-state-loss) for one run"
 _LOG = logging.getLogger("sardonyx")
 
 
-def _open(given: str | os.PathLike[str], spark: SparkSession | None) -> Folder:
-    literal = LocalFolder(Path(given).absolute())
-    if uri_scheme(given) is None or not pinned_batches(literal):
-        return open_folder(given, "checkpoint", spark, exclusive=True)
-    found = f"an earlier release took the checkpoint URI for a relative path, and kept the stream's state in {literal}"
-    if is_remote(given):
-        raise SettingsError(f"{found}: give that path to resume the stream, or move its content to the URI")
-    _LOG.warning("%s; it stays there", found)
-    return literal
+class CheckpointPlace(NamedTuple):
+    """Where the two parts of a checkpoint are."""
 
-
-def _spark_folder(folder: Folder) -> Folder:
-    """Release 3cc8c1a gave Spark a percent-encoded path, which Spark takes literally."""
-    if isinstance(folder, LocalFolder) and not (folder.path / "offsets").is_dir():
-        encoded = Path(folder.path.as_uri().removeprefix("file://"))
-        if os.path.isdir(encoded / "offsets"):
-            return LocalFolder(encoded)
-    return folder
+    folder: Folder
+    """Sardonyx's part."""
+    logs: SparkLogs
+    """Spark's part, if the stream keeps both together."""
+    has_scheme: bool
+    """False if it was given as a path, which Spark may take to be on `fs.defaultFS`."""
 
 
 class Checkpoint:
     """The checkpoint of one stream. Not thread-safe."""
 
     def __init__(
-        self,
-        given: str | os.PathLike[str],
-        *,
-        joins: bool,
-        allow_state_loss: bool,
-        spark: SparkSession | None = None,
-        joins_on: JoinsOn | None = None,
+        self, place: CheckpointPlace, *, joins: bool, allow_state_loss: bool, joins_on: JoinsOn | None = None
     ) -> None:
-        """`joins` is whether the stream runs joins. Writes nothing; raises what `open_folder` raises."""
-        self.folder = _open(given, spark)
-        """Sardonyx's part."""
-        self.logs = SparkLogs(_spark_folder(self.folder))
-        """Spark's part, if the stream keeps both together."""
-        self._ambiguous = uri_scheme(given) is None
+        """`joins` is whether the stream runs joins. Writes nothing."""
+        self.folder, self.logs, self._has_scheme = place
         self.joins_on = self._choose(joins, joins_on)
         """Where joins run. A stream keeps what it began with."""
         self._joins = joins and self.joins_on == "driver"
-        self._allow_state_loss = allow_state_loss
+        self.allow_state_loss = allow_state_loss
         self._was_new = self.logs.last_committed() < 0
         self._entered: set[str | None] = set()
         self._batch_id: int | None = None
@@ -155,7 +133,7 @@ class Checkpoint:
             loss = self._check(batch_id, query_id)
         if loss is not None:
             _LOG.warning("%s; continuing, as allow_state_loss asks", loss)
-        if self._ambiguous and context is not None and not HadoopPath(spark, "/").is_local:
+        if not self._has_scheme and context is not None and not HadoopPath(spark, "/").is_local:
             _LOG.warning(
                 "checkpoint %s is on the driver's file system, not on fs.defaultFS: a new driver must find it there. "
                 "Write it as a file: URI to confirm that, or move it and give its new URI",
@@ -198,7 +176,7 @@ class Checkpoint:
         began_here = self._was_new and query_id is not None and query_id == self.logs.query_id()
         if batch_id > 0 and not pins and not began_here:
             loss = f"the stream is at batch {batch_id}, but {self.folder} has no pins of earlier batches"
-            if not self._allow_state_loss:
+            if not self.allow_state_loss:
                 raise GenerationError(
                     f"{loss}. If you are adding Sardonyx to this stream, {_ALLOW}, to begin with the current "
                     "subscriptions and empty join state. Otherwise the checkpoint is another job's, or its sardonyx-* "
@@ -206,7 +184,7 @@ class Checkpoint:
                 )
         elif self._joins and oldest_batch(self.folder) is None and self._had_joins(pins, batch_id):
             loss = f"the stream is at batch {batch_id}, but its join state {self.folder / FOLDER} is missing"
-            if not self._allow_state_loss:
+            if not self.allow_state_loss:
                 raise JoinStateError(f"{loss}. Restore it, or {_ALLOW}: earlier documents then join nothing")
         return loss
 

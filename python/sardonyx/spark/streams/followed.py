@@ -67,6 +67,7 @@ class FollowedSubscriptions:
         """
         source = self._source = open_source(path, spark)
         self._settings = BrokerSettings(limits=limits, dtd=local_dtd(dtd, spark))
+        self.limits = limits
         self._defaults = defaults
         self._allow_empty = allow_empty
         self._taken: tuple[object, Population] | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 
 from sardonyx.model import Subscription
 from sardonyx.profiles import Profile
@@ -11,7 +12,6 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.spark.pipeline.prefilter.task import ENVELOPE, OUTLINE, WANTED
 from sardonyx.spark.subscriptions.source import Built
 from sardonyx.spark.subscriptions.stores import FollowedStore
-from sardonyx.store.interests import keeps_outlines
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.tabular import Defaults
 
@@ -34,19 +34,15 @@ class FilterSource(FollowedStore):
         """Apply what changed since the last call."""
         filters = self._index = self._index or IndexedFilters(settings, _OF_SUBSCRIPTION)
         with self._reader.opened() as store:
-            with store.reading() as connection:  # the service of an earlier release needs whole alerts
-                target = OUTLINE if keeps_outlines(store, connection) else WANTED
-            filters.update(store, lambda alert_streams: _of_profiles(self._profiles, alert_streams, target))
+            filters.update(store, partial(_of_profiles, self._profiles))
         self.key_paths = filters.key_paths
         return Built((self._identity, filters.version), filters.broker)
 
 
-def _of_profiles(
-    profiles: Sequence[Profile], alert_streams: Collection[str | None], target: str
-) -> Iterator[Subscription]:
+def _of_profiles(profiles: Sequence[Profile], alert_streams: Collection[str | None]) -> Iterator[Subscription]:
     """Filters for envelopes, and for the documents that the service needs although no subscription matches them.
 
-    Those for alerts whose area or keys a cancellation may need lead to `target`.
+    Those for alerts whose area or keys a cancellation may need lead to `OUTLINE`.
     """
     streams = sorted(alert_streams, key=str)
     for profile in profiles:
@@ -56,6 +52,6 @@ def _of_profiles(
         # An update or cancellation goes to the recipients of its alert.
         needed: list[tuple[str, str, str | None]] = [(WANTED, query, None) for query in places.references]
         if places.references:
-            needed += [(target, query, stream) for query in places.root or places.id for stream in streams]
+            needed += [(OUTLINE, query, stream) for query in places.root or places.id for stream in streams]
         for number, (own, query, stream) in enumerate(needed):
             yield Subscription(f"{own}{profile.folder} {number}", query, namespaces=prefixes, stream=stream)

@@ -117,7 +117,6 @@ class SkippedFiles:
         checkpoint: SourceState | None = None,
         opened: OpenedFiles | None = None,
         *,
-        reports_empty: bool = True,
         selects: Callable[[str], bool] = lambda _: True,
     ) -> None:
         """Create it before the stream of `checkpoint` starts. It does nothing for sources other than files.
@@ -127,7 +126,7 @@ class SkippedFiles:
         self._spark, self._checkpoint, self._opened = spark, checkpoint, opened
         self._files, self._selects = files, selects
         self._path = (files.path or files.option("path")) if source_format.lower() in FILE_SOURCES else None
-        self._reports_empty = reports_empty and source_format.lower() == "binaryfile"
+        self._reports_empty = source_format.lower() == "binaryfile"
         self._checked_offset = -1 if checkpoint is None or self._path is None else checkpoint.logs.file_offset()
         self._unmatched: dict[str, _Opened] = {}
         """Opened files whose batch was not committed at the last check."""

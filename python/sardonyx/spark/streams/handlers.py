@@ -1,0 +1,142 @@
+"""The steps of a micro-batch that differ between kinds of stream: how it is matched, and where it is written."""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from pyspark import Accumulator
+from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import functions as sf
+
+from sardonyx.fields import Fields
+from sardonyx.spark.column.functions import Matcher, match_counts
+from sardonyx.spark.job_descriptions import described
+from sardonyx.spark.sources.kafka_frames import STATED
+from sardonyx.spark.sources.skipped.own_readers import OwnReaders
+from sardonyx.spark.streams.columns import DocumentColumns, StreamColumns
+from sardonyx.spark.streams.reports import BatchReport
+from sardonyx.spark.streams.stream_joins import Joined
+
+__all__ = ["BatchHandler", "CallbackHandler", "MatchColumn", "MicroBatch", "Write"]
+
+_PINNED = "__sardonyx_arrival"
+
+Write = Callable[[DataFrame, int], None]
+
+
+@dataclass(frozen=True, slots=True)
+class MicroBatch:
+    """A micro-batch that is pinned and joined."""
+
+    batch_id: int
+    source_rows: DataFrame
+    """The batch as Spark has handed it over."""
+    joined: Joined
+    matcher: Matcher
+    """Has the pinned generation."""
+    arrival_us: int
+    """When it was pinned."""
+    started: float
+    """When it began, by `time.monotonic`."""
+
+
+class BatchHandler(ABC):
+    """Matches and writes the batches of one stream. `EachBatch` calls the methods in this order."""
+
+    def documents(self, source_rows: DataFrame) -> DataFrame:
+        """The documents in the rows of a batch."""
+        return source_rows
+
+    def prepare(self, spark: SparkSession, *, has_ticks: bool) -> None:  # noqa: B027
+        """Called before the subscriptions are polled. With `has_ticks`, the query's last source is Sardonyx's."""
+
+    def is_skipped(self, documents: DataFrame, batch_id: int) -> bool:  # noqa: ARG002
+        """Whether to keep the results that an earlier attempt wrote for a batch."""
+        return False
+
+    @abstractmethod
+    def match(self, batch: MicroBatch) -> DataFrame:
+        """The rows for `write`, usually the documents with the column `matches`. It starts no job."""
+
+    @abstractmethod
+    def write(self, matched: DataFrame, batch: MicroBatch) -> None:
+        """Store the results of a batch."""
+
+
+class MatchColumn:
+    """Adds `matches` to batches. The column is reused, because making it takes many calls to the JVM."""
+
+    def __init__(
+        self,
+        columns: StreamColumns,
+        arrival: str | Column | datetime | None,
+        fields: Fields | None,
+        profile: Mapping[str, Any] | None = None,
+        findings: Accumulator[Any] | None = None,
+    ) -> None:
+        """A pipeline has a `profile`, and collects `findings` on fields, repairs and streams for whole batches."""
+        self._columns = columns
+        self.arrival, self.fields, self.profile, self.findings = arrival, fields, profile, findings
+        self._made: tuple[tuple[Matcher, SparkSession], DocumentColumns, Column] | None = None
+
+    def add_to(self, batch: MicroBatch) -> DataFrame:
+        """The documents of a batch with the column `matches`."""
+        arrived = batch.joined.documents.selectExpr("*", f"timestamp_micros({batch.arrival_us}) AS {_PINNED}")
+        return arrived.select("*", self._column(batch.matcher)).drop(_PINNED, STATED)
+
+    def _column(self, matcher: Matcher) -> Column:
+        key, named = (matcher, SparkSession.active()), self._columns.named
+        if self._made is None or self._made[0] != key or self._made[1] is not named:
+            assert named.payload is not None
+            assert named.document_id is not None
+            options = (self.arrival, self.profile, self.fields, self.findings, sf.col(_PINNED))
+            column = matcher._column(named.payload, named.document_id, named.stream, *options)
+            self._made = key, named, column.alias("matches")
+        return self._made[2]
+
+
+@dataclass(frozen=True, slots=True)
+class CallbackHandler(BatchHandler):
+    """Hands batches to the functions that the user has given to `match_each_batch`."""
+
+    column: MatchColumn
+    readers: OwnReaders
+    write_matched: Write
+    write_joined: Write | None
+    on_batch: Callable[[BatchReport], None] | None
+
+    def prepare(self, spark: SparkSession, *, has_ticks: bool) -> None:
+        """Log the files that the user's readers skip."""
+        self.readers.check(spark, has_ticks=has_ticks)
+
+    def match(self, batch: MicroBatch) -> DataFrame:
+        """The documents with the column `matches`."""
+        return self.column.add_to(batch)
+
+    def write(self, matched: DataFrame, batch: MicroBatch) -> None:
+        """Call the user's writers, and then `on_batch`."""
+        if self.on_batch is None:
+            self._call_writers(matched, batch)
+            return
+        # An `Observation` would count only the rows that the user's first action reads, and may never arrive.
+        matched = matched.persist()
+        try:
+            with described("matching and counting documents", matched.sparkSession):
+                counts = matched.select(*match_counts(fields=self.column.fields is not None)).collect()[0].asDict()
+            counts |= batch.joined.count().for_report()
+            self._call_writers(matched, batch)
+        finally:
+            matched.unpersist()
+        generation, refused = batch.matcher.generation.number, len(batch.matcher.refused)
+        duration_s = time.monotonic() - batch.started
+        self.on_batch(BatchReport(batch.batch_id, generation, counts, refused, duration_s, dict(batch.joined.stats)))
+
+    def _call_writers(self, matched: DataFrame, batch: MicroBatch) -> None:
+        self.write_matched(matched, batch.batch_id)
+        if batch.joined.rows is not None and self.write_joined is not None:
+            self.write_joined(batch.joined.rows, batch.batch_id)
