@@ -9,6 +9,8 @@ from typing import Any
 
 import pyarrow as pa
 
+from sardonyx.wording import cut
+
 __all__ = ["Displayed"]
 
 _ROWS = 10
@@ -57,6 +59,5 @@ def _table(title: str, part: pa.Table | Sequence[Any]) -> str:
 
 def _cell(value: object) -> str:
     text = "" if value is None else str(value).encode(errors="backslashreplace").decode()
-    shown = text if len(text) <= _CELL_CHARACTERS else text[:_CELL_CHARACTERS] + "…"
     # Notebooks would typeset the text between the dollar signs of a query as a formula.
-    return f"<td><code>{escape(shown)}</code></td>"
+    return f"<td><code>{escape(cut(text, _CELL_CHARACTERS))}</code></td>"

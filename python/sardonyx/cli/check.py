@@ -10,6 +10,7 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.explanation import printable
 from sardonyx.model import Language, Subscription
+from sardonyx.wording import counted
 
 
 @click.command()
@@ -56,7 +57,7 @@ def check(
         else:
             click.echo(printable(str(letter)))
     if not as_json:
-        accepted = common.counted(len(population.broker), "subscription")
+        accepted = counted(len(population.broker), "subscription")
         click.echo(f"{accepted} can be registered, {len(refused):,} refused")
     context.exit(codes.REFUSED if refused else codes.FOUND)
 

@@ -24,6 +24,7 @@ from sardonyx.tables.converter import with_flags
 from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS
 from sardonyx.tables.reading import Tables, TablesReport, read_tables
 from sardonyx.tables.writing import check_new, table_paths
+from sardonyx.wording import counted
 
 _SHOWN_TABLES = 20
 _SECTIONS = {
@@ -155,11 +156,11 @@ def _messages_with_flags() -> Iterator[None]:
 def _print_summary(report: TablesReport, paths: Mapping[str, Path], found_record: str | None) -> None:
     """The counts, and the files that have rows. The warnings have named the rescued paths and the repairs."""
     split = "" if found_record is None else f" (--record '{found_record}')"
-    letters = common.counted(report.rows[DEAD_LETTERS], "dead letter")
-    rescued = common.counted(report.rescued_values, "rescued value")
-    click.echo(printable(f"{common.counted(report.documents, 'document')}{split}: {letters}, {rescued}"))
+    letters = counted(report.rows[DEAD_LETTERS], "dead letter")
+    rescued = counted(report.rescued_values, "rescued value")
+    click.echo(printable(f"{counted(report.documents, 'document')}{split}: {letters}, {rescued}"))
     filled = [name for name in paths if report.rows[name]]
     for name in filled[:_SHOWN_TABLES]:
-        click.echo(printable(f"{paths[name]}: {common.counted(report.rows[name], 'row')}"))
+        click.echo(printable(f"{paths[name]}: {counted(report.rows[name], 'row')}"))
     if more := filled[_SHOWN_TABLES:]:
-        click.echo(f"and {common.counted(len(more), 'more table')}")
+        click.echo(f"and {counted(len(more), 'more table')}")

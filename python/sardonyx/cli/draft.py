@@ -21,6 +21,7 @@ from sardonyx.inputs.files import with_hints
 from sardonyx.model import DeadLetter
 from sardonyx.tables.drafting import new_draft
 from sardonyx.tables.layouts import OWN_COLUMNS
+from sardonyx.wording import counted
 
 
 @click.command("fields")
@@ -88,7 +89,7 @@ def draft_fields(
             raise SettingsError("no document could be read, so there is nothing to draft")
         outline = Schemas(schemas).outline(draft, reader.record, root) if schemas else draft.outline()
         if has_more:
-            known = common.counted(draft.documents + len(letters), "document")
+            known = counted(draft.documents + len(letters), "document")
             remarks.append(f"the draft knows only the first {known}; --samples reads more")
         columns = Columns(replace(outline, record=reader.record, remarks=[*remarks, *outline.remarks]), naming)
         click.echo(columns.yaml(with_record=record is None).encode(), nl=False)

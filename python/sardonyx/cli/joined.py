@@ -12,7 +12,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
-from sardonyx.cli import common
 from sardonyx.errors import TimestampError
 from sardonyx.inputs.file_batches import Batch
 from sardonyx.inputs.items import numbers
@@ -24,6 +23,7 @@ from sardonyx.joins.reception import Arrived, Reception, document_columns, unnam
 from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
 from sardonyx.model import DeadLetter, Document, Namespaces, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
+from sardonyx.wording import counted
 
 _ALL_TIMES = timedelta(days=10_000 * 366)
 """More than the years 1 to 9999."""
@@ -168,7 +168,7 @@ class Joiner:
             return None
         times = "arrival times" if self._follows_clock else "arrival times, a microsecond apart"
         return (
-            f"{common.counted(self._undated, 'document')} had no timestamp, so joins used {times}; --timestamp XPATH "
+            f"{counted(self._undated, 'document')} had no timestamp, so joins used {times}; --timestamp XPATH "
             "says where a document has its own time"
         )
 
@@ -176,6 +176,6 @@ class Joiner:
         """What the user should know of the deadlines that have not passed, if there are any."""
         if (due_us := self._engine.next_deadline_us) is None:
             return None
-        count = common.counted(self._engine.open_deadlines, "deadline")
+        count = counted(self._engine.open_deadlines, "deadline")
         first = from_microseconds(min(due_us, to_microseconds(datetime.max.replace(tzinfo=UTC)))).isoformat()
         return f"{count} still open, the first due at {first}; --until TIME declares the input complete through TIME"

@@ -52,6 +52,7 @@ from sardonyx.subscriptions.streams import StreamTally
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
 from sardonyx.tables.layouts import OWN_COLUMNS, OneTable
 from sardonyx.tables.writing import check_new, table_files
+from sardonyx.wording import counted
 
 _SHOWN_UNREADABLE = 20
 
@@ -337,7 +338,7 @@ def _table_file(path: Path, layout: OneTable) -> Iterator[Callable[[pa.Table], N
 def _describe_table(path: Path, unmatched: int, *, has_results: bool) -> None:
     """Say where the file of `--output` differs from a list of the notifications."""
     if unmatched:
-        rows = common.counted(unmatched, "row")
+        rows = counted(unmatched, "row")
         click.echo(printable(f"hint: {path} also has {rows} without a match, with empty subscription_ids"), err=True)
     if has_results:
         common.warn(
@@ -353,6 +354,6 @@ def _warn_of(unreadable: UnreadableTally) -> None:
         for example in each.examples:
             click.echo(printable(f"  {example.document_id}: {each.describe(example)}"), err=True)
     if more := sum(each.values for each in found[_SHOWN_UNREADABLE:]):
-        common.warn(f"{common.counted(more, 'more unreadable value')} of other nodes")
+        common.warn(f"{counted(more, 'more unreadable value')} of other nodes")
     if unreadable.cut_short:
-        common.warn(f"{CUT_SHORT} in {common.counted(unreadable.cut_short, 'document')}")
+        common.warn(f"{CUT_SHORT} in {counted(unreadable.cut_short, 'document')}")

@@ -17,6 +17,7 @@ from sardonyx.explanation import printable
 from sardonyx.joins.outline import outline_of
 from sardonyx.model import DeadLetter, Notification, join_fields_as_text
 from sardonyx.reports import MatchResult
+from sardonyx.wording import counted
 
 _TABLE_ROWS = 1000
 """A longer table is printed in parts, so that a dump need not fit in memory."""
@@ -79,11 +80,11 @@ class _Text(ABC):
     def end(self, documents: int, subscriptions: int) -> None:
         self.flush()
         counts = [
-            common.counted(self._found, "notification"),
-            common.counted(self._printed_letters, "dead letter"),
-            common.counted(self._refused, "refused subscription"),
+            counted(self._found, "notification"),
+            counted(self._printed_letters, "dead letter"),
+            counted(self._refused, "refused subscription"),
         ]
-        given = f"{common.counted(documents, 'document')}, {common.counted(subscriptions, 'subscription')}"
+        given = f"{counted(documents, 'document')}, {counted(subscriptions, 'subscription')}"
         self._out.print(f"{given}: {', '.join(counts)}")
 
 

@@ -29,6 +29,7 @@ from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.rows import RowName, holds_many, read_lines, read_runs
 from sardonyx.model import DeadLetter, Document
+from sardonyx.wording import counted
 
 _BATCH_BYTES = 4 * 1024 * 1024
 _LINGER_SECONDS = 0.1
@@ -152,7 +153,7 @@ class _Tally:
 
     def __str__(self) -> str:
         counts = ((self.published, "document"), (self.notifications, "notification"), (self.duplicates, "duplicate"))
-        published, notifications, duplicates = (common.counted(*each) for each in counts)
+        published, notifications, duplicates = (counted(*each) for each in counts)
         return f"{published} published, {notifications}; {duplicates}, {self.refused:,} refused"
 
 

@@ -20,6 +20,7 @@ from sardonyx.model import DeadLetter, Document, join_fields_as_text
 from sardonyx.notification_ids import IdRule
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
+from sardonyx.wording import counted
 
 if TYPE_CHECKING:
     from sardonyx.store import Store
@@ -178,7 +179,7 @@ def register(
             hint = "filters without an indexable condition, which are evaluated on every document"
             click.echo(f"hint: {hint}: {always:,}", err=True)
         matcher.close()
-        click.echo(f"{common.counted(len(opened), 'subscription')} in the store")
+        click.echo(f"{counted(len(opened), 'subscription')} in the store")
         context.exit(codes.REFUSED if refused else codes.FOUND)
 
 
@@ -219,7 +220,7 @@ def match_waiting(store: str, schema: str | None) -> None:
         report = match_waiting(opened)
         for letter in report.dead_letters:
             common.warn(str(letter))
-        found, documents = common.counted(len(report), "notification"), common.counted(report.documents, "document")
+        found, documents = counted(len(report), "notification"), counted(report.documents, "document")
         click.echo(f"{found} for {documents}")
 
 
@@ -261,7 +262,7 @@ def explain(
             if as_json:
                 click.echo(json.dumps({"step": step.name, "rows": step.rows, "sql": step.sql, "plan": step.plan}))
             else:
-                click.echo(f"{step.name}: {common.counted(step.rows, 'row')}\n\n{step.sql}\n\n{step.plan}\n")
+                click.echo(f"{step.name}: {counted(step.rows, 'row')}\n\n{step.sql}\n\n{step.plan}\n")
         matcher.close()
 
 

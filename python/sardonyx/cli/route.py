@@ -27,6 +27,7 @@ from sardonyx.cli.run import load_spark, spark_failures
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
 from sardonyx.system.shutdown import end_within
+from sardonyx.wording import counted
 
 if TYPE_CHECKING:
     from sardonyx.routing.kafka.admin.shard_status import ShardsStatus
@@ -300,7 +301,7 @@ def status(file: Path, as_json: bool) -> None:
         return
     out = common.console()
     out.print(
-        f"{found.site}: {common.counted(found.subscriptions, 'subscription')}; published here: {found.published:,}, "
+        f"{found.site}: {counted(found.subscriptions, 'subscription')}; published here: {found.published:,}, "
         f"waiting: {found.waiting:,}; notifications: {found.notifications:,}, dead letters: {found.dead_letters:,}"
     )
     table = Table("link", "in", "waiting", "out", "share", "waiting there", "its interests here", "ours there")

@@ -10,6 +10,7 @@ import click
 from sardonyx.cli import common
 from sardonyx.cli.route_site import FILE, opened
 from sardonyx.model import parse_time
+from sardonyx.wording import counted
 
 __all__ = ["reroute"]
 
@@ -41,7 +42,7 @@ def reroute(file: Path, since: datetime | None) -> None:
 
         counts = send(settings, since, progress)
     for site, count in counts.items():
-        click.echo(f"{common.counted(count, 'document')} rerouted from the link to {site}")
+        click.echo(f"{counted(count, 'document')} rerouted from the link to {site}")
         if count and site not in settings.sites.neighbours:
             read = "since that time" if since else "in its last seconds, if it crashed,"
             common.warn(f"what {site} handed on {read} is notified again, under the same notification ids")

@@ -11,6 +11,7 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.cli.route_site import FILE, opened
 from sardonyx.explanation import printable
+from sardonyx.wording import counted
 
 if TYPE_CHECKING:
     from sardonyx.routing.hosts import Host
@@ -104,7 +105,7 @@ def subscribe(
         common.console(stderr=True).print(common.refusals("refused subscriptions", refused))
     if not dry_run:
         for site, count in (registered or {settings.site: 0}).items():
-            click.echo(f"{common.counted(count, 'subscription')} registered at {site}")
+            click.echo(f"{counted(count, 'subscription')} registered at {site}")
     deadline = time.monotonic() + timeout
     in_force = [_await(settings.at(site), deadline, wait) for site in registered if wait or timeout]
     context.exit(codes.FAILED if wait and not all(in_force) else codes.REFUSED if refused else codes.FOUND)
@@ -159,7 +160,7 @@ def _said(host: Host) -> str:
         return host.site
     if not host.wanted:
         return f"{host.site}{away}; no recent document matches"
-    fitting = f"{common.counted(host.wanted, 'recent document')} that match{'es' if host.wanted == 1 else ''}"
+    fitting = f"{counted(host.wanted, 'recent document')} that match{'es' if host.wanted == 1 else ''}"
     return f"{host.site}{away}; already gets {host.there:,} of {fitting}"
 
 
@@ -188,7 +189,7 @@ def unsubscribe(context: click.Context, file: Path, subscription_ids: tuple[str,
         prefixed = [name for name in hosts.known_hosts(settings) if name.startswith(prefix)] if prefix else []
         unknown = hosts.unsubscribe(settings, dict.fromkeys([*subscription_ids, *prefixed]))
     if prefixed:
-        click.echo(f"{common.counted(len(prefixed), 'subscription')} with the prefix {prefix!r} removed")
+        click.echo(f"{counted(len(prefixed), 'subscription')} with the prefix {prefix!r} removed")
     elif prefix:
         common.warn(f"no subscription with the prefix {prefix!r} was registered with the file of {settings.site}")
     for name in unknown:

@@ -13,6 +13,7 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.cli.relational import SCHEMA
 from sardonyx.system.logs import LIFECYCLE, json_line, start_log
+from sardonyx.wording import counted
 
 DATA = click.option(
     "--data", type=click.Path(file_okay=False, path_type=Path), metavar="DIR",
@@ -120,7 +121,7 @@ def backup(file: Path, data: Path | None, config: str | None) -> None:
         from sardonyx.service.operations.backup import backup
 
         size = backup(ServiceSettings.read(config, data=data), file)
-    click.echo(f"{file}: {common.counted(size, 'byte')}, checked")
+    click.echo(f"{file}: {counted(size, 'byte')}, checked")
 
 
 @click.command()
@@ -146,4 +147,4 @@ def restore(file: Path, data: Path | None, config: str | None) -> None:
 
         with common.interruptible(), common.progress("rows", None) as advance:
             size = restore(ServiceSettings.read(config, data=data), file, advance)
-    click.echo(f"restored {common.counted(size, 'byte')}")
+    click.echo(f"restored {counted(size, 'byte')}")

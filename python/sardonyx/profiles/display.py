@@ -13,6 +13,7 @@ from pydantic import BeforeValidator, Field
 from sardonyx.model import parse_time
 from sardonyx.profiles.prose import laid_out
 from sardonyx.settings import Settings
+from sardonyx.wording import cut
 
 __all__ = ["MOST_FIELDS", "DisplayField", "XPaths", "displayed", "formatted", "places_of", "value_at", "written"]
 
@@ -82,8 +83,8 @@ def displayed(fields: Sequence[DisplayField], texts: Mapping[str, str]) -> tuple
     for number, each in enumerate(fields):
         text = value_at(number, texts)[: 10 * _VALUE_CHARACTERS]
         if value := formatted(text, each.type, texts.get(f"display.{number}.unit", "")):
-            shown.append((each.label, _cut(value, _VALUE_CHARACTERS)))
-            headline += each.headline.replace("{}", _cut(value, _HEADLINE_CHARACTERS))
+            shown.append((each.label, cut(value, _VALUE_CHARACTERS)))
+            headline += each.headline.replace("{}", cut(value, _HEADLINE_CHARACTERS))
     return headline.lstrip(" ,:;") or None, shown
 
 
@@ -109,10 +110,6 @@ def _typed(text: str, kind: str) -> str:
         if kind == "time":
             return written(parse_time(text, small_numbers=False))
     return " ".join(laid_out(text).split())
-
-
-def _cut(text: str, characters: int) -> str:
-    return text if len(text) <= characters else f"{text[: characters - 1].rstrip()}…"
 
 
 def written(moment: datetime) -> str:

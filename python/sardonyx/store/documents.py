@@ -26,6 +26,7 @@ from sardonyx.store import tables
 from sardonyx.store.charsets import Charset
 from sardonyx.store.db import engines
 from sardonyx.store.db.namespace import Lock
+from sardonyx.wording import cut
 
 UNREADABLE = {
     kind
@@ -292,12 +293,7 @@ def write_letters(
 
 def _letter_row(letter: DeadLetter) -> dict[str, object]:
     row = {name: getattr(letter, name) for name in ("subscription_id", "kind", "line", "column")}
-    return row | {"message": shortened_message(letter.message)}
-
-
-def shortened_message(message: str) -> str:
-    """The message of a dead letter, within `LONGEST_MESSAGE`."""
-    return f"{message[: LONGEST_MESSAGE - 1]}…" if len(message) > LONGEST_MESSAGE else message
+    return row | {"message": cut(letter.message, LONGEST_MESSAGE)}
 
 
 class Origin(NamedTuple):

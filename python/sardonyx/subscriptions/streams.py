@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from sardonyx.wording import counted
+
 __all__ = ["StreamTally"]
 
 _SHOWN = 5
@@ -37,7 +39,7 @@ class StreamTally:
         unseen = sorted(read.keys() - self._seen - self._told)
         if unseen and self._seen and (is_complete or self._seen.isdisjoint(read)):
             self._told.update(unseen)
-            names = [f"{name!r} ({read[name]:,} subscription{'s' * (read[name] > 1)})" for name in unseen[:_SHOWN]]
+            names = [f"{name!r} ({counted(read[name], 'subscription')})" for name in unseen[:_SHOWN]]
             names += [f"any of {len(unseen) - _SHOWN:,} more"] if len(unseen) > _SHOWN else []
             yield (
                 f"no document{self._scope} has the stream {' or '.join(names)}, and subscriptions see only the "

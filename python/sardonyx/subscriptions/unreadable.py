@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from sardonyx import _core
 from sardonyx.inputs import payloads
 from sardonyx.model import Document
+from sardonyx.wording import counted
 
 __all__ = ["CUT_SHORT", "Search", "Unreadable", "UnreadableTally", "UnreadableValue", "hints"]
 
@@ -60,8 +61,7 @@ class Unreadable:
     @property
     def counts(self) -> str:
         """How many there are, in words."""
-        values = "1 unreadable value" if self.values == 1 else f"{self.values:,} unreadable values"
-        return f"{values} of {self.name} in {'1 document' if self.documents == 1 else f'{self.documents:,} documents'}"
+        return f"{counted(self.values, 'unreadable value')} of {self.name} in {counted(self.documents, 'document')}"
 
     def describe(self, example: UnreadableValue) -> str:
         """What is wrong with one of the examples, and what helps."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain, count
+from itertools import chain
 from typing import TypeAlias
 
 import pyarrow as pa
@@ -16,6 +16,7 @@ from sardonyx.fields import Fields
 from sardonyx.fields.declarations import Field, each_field
 from sardonyx.fields.exploding import Explosion
 from sardonyx.inputs.items import numbers
+from sardonyx.wording import numbered
 
 __all__ = ["DEAD_LETTERS", "DOCUMENTS", "OWN_COLUMNS", "Layout", "LinkedTables", "NamedRows", "OneTable"]
 
@@ -182,8 +183,7 @@ def _drop_arrays(column: pa.Array) -> pa.Array:
 
 def _free_name(choices: Sequence[str], taken: set[str]) -> str:
     """Take the first choice that is not taken in any case of its letters, or else the last one with a number."""
-    numbered = (f"{choices[-1]}_{number}" for number in count(2))
-    name = next(name for name in chain(choices, numbered) if name.lower() not in taken)
+    name = next(name for name in chain(choices, numbered(choices[-1], "_")) if name.lower() not in taken)
     taken.add(name.lower())
     return name
 

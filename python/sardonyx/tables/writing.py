@@ -20,6 +20,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.system.durable import fsync_path
 from sardonyx.tables.formats import WRITERS, Writer
 from sardonyx.tables.layouts import DOCUMENTS, NamedRows
+from sardonyx.wording import counted
 
 __all__ = ["check_new", "table_files", "table_paths"]
 
@@ -119,7 +120,7 @@ def table_files(
             writer.flush()
     if escaped := sum(writer.escaped_texts for writer in writers.values()):
         warn(
-            f"an apostrophe was added to {escaped:,} text{'s' * (escaped > 1)} that a spreadsheet could run as a "
+            f"an apostrophe was added to {counted(escaped, 'text')} that a spreadsheet could run as a "
             "formula; .parquet and .jsonl keep every text as it is"
         )
 

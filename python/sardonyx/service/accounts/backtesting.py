@@ -29,6 +29,7 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest
 from sardonyx.store.reference_data.alone import Alone
 from sardonyx.subscriptions.unreadable import UnreadableTally
+from sardonyx.wording import counted
 
 __all__ = [
     "SHOWN",
@@ -233,19 +234,17 @@ class _Places:
         found = []
         if self._nowhere:
             found.append(
-                f"The area does not filter {_documents(self._nowhere)} without coordinates or a known geocode: "
-                "these count as everywhere."
+                f"The area does not filter {counted(self._nowhere, 'document')} without coordinates or a known "
+                "geocode: these count as everywhere."
             )
         if self._elsewhere:
             others = " with a location" if self._nowhere else ""
-            found.append(f"{_documents(self._elsewhere)}{others} would match, but none of them is about this area.")
+            found.append(
+                f"{counted(self._elsewhere, 'document')}{others} would match, but none of them is about this area."
+            )
         if self._is_swapped:
             found.append("Are latitude and longitude swapped?")
         return " ".join(found) or None
-
-
-def _documents(number: int) -> str:
-    return "1 document" if number == 1 else f"{number:,} documents"
 
 
 def misplaced(
@@ -286,4 +285,5 @@ def key_warnings(
     backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, lambda: any(found[-1:]))
     if any(found) or not found:
         return []
-    return [f"once_per finds no key in the {_documents(len(found))} that it matches, and would suppress none of them"]
+    documents = counted(len(found), "document")
+    return [f"once_per finds no key in the {documents} that it matches, and would suppress none of them"]

@@ -9,7 +9,6 @@ import asyncio
 import logging
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from itertools import count
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
@@ -22,6 +21,7 @@ from sardonyx.store import Delivery
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.wording import numbered
 
 __all__ = [
     "SUBSCRIPTION",
@@ -165,5 +165,4 @@ def _endpoint_name(account: Account, current: EndpointState | None) -> str:
         raise SettingsError(f"the subscription {SUBSCRIPTION!r} is in the way; remove it, or give it another id")
     if current is not None and len(account.users_of(current.endpoint_id, 2)) == 1:
         return current.endpoint_id
-    names = (NOTICES if number == 1 else f"{NOTICES}-{number}" for number in count(1))
-    return next(each for each in names if account.endpoint(each) is None)
+    return next(each for each in numbered(NOTICES, "-") if account.endpoint(each) is None)

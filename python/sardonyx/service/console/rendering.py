@@ -22,7 +22,7 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Match
 from starlette.types import Scope
 
-from sardonyx import __version__
+from sardonyx import __version__, wording
 from sardonyx.errors import SardonyxError
 from sardonyx.service.console.charts import RANGES, top_of_scale
 from sardonyx.service.console.states import address_of, delivery_state
@@ -83,8 +83,9 @@ def counted(number: int, thing: str = "", *, is_exact: bool = False) -> str:
     >>> counted(1, "document"), counted(1204, "document"), counted(10_000, "document")
     ('1 document', '1,204 documents', '10,000+ documents')
     """
-    shown = f"{MANY:,}+" if number >= MANY and not is_exact else f"{number:,}"
-    return f"{shown} {thing}{'' if number == 1 else 's'}" if thing else shown
+    if number >= MANY and not is_exact:
+        return f"{MANY:,}+ {thing}s" if thing else f"{MANY:,}+"
+    return wording.counted(number, thing) if thing else f"{number:,}"
 
 
 def document_name(document_id: str | None) -> str:
@@ -94,19 +95,6 @@ def document_name(document_id: str | None) -> str:
     ('R-17', 'Document 5a4f5a4f…')
     """
     return re.sub(r"^([0-9a-f]{8})[0-9a-f]{24}$", r"Document \1…", document_id or "")
-
-
-def size(number: int) -> str:
-    """Bytes, for people.
-
-    >>> size(812), size(4100), size(3_500_000)
-    ('812 bytes', '4.1 kB', '3.5 MB')
-    """
-    if number < 1000:
-        return f"{number} bytes"
-    if number >= 10**9:
-        return f"{number / 10**9:.1f} GB"
-    return f"{number / 1000:.1f} kB" if number < 1_000_000 else f"{number / 1_000_000:.1f} MB"
 
 
 def found(text: str, wanted: str) -> Markup:
@@ -168,7 +156,9 @@ class Pages:
             lstrip_blocks=True,
             undefined=StrictUndefined,
         )
-        self._templates.filters.update(ago=ago, counted=counted, found=found, host=host_of, marked=marked, size=size)
+        self._templates.filters.update(
+            ago=ago, counted=counted, found=found, host=host_of, marked=marked, size=wording.byte_size
+        )
         self._templates.filters.update(address=address_of, letter_kind=letter_kind)
         root = service.settings.root_path
         self._templates.globals.update(

@@ -12,6 +12,7 @@ from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.service.activity import Failures
 from sardonyx.store.service.delivery import endpoints
+from sardonyx.wording import cut
 
 __all__ = [
     "NO_CHANNEL",
@@ -44,9 +45,7 @@ def address_of(endpoint: EndpointState) -> str:
     """The recipient, or else the channel, or else the webhook's URL without its scheme, login and query."""
     host, slash, path = (endpoint.url or "").partition("://")[2].partition("?")[0].partition("/")
     address = endpoint.recipient or endpoint.channel or f"{host.rpartition('@')[2]}{slash}{path}".rstrip("/")
-    if len(address) > _ADDRESS_CHARACTERS:
-        return f"{address[: _ADDRESS_CHARACTERS - 1]}…"
-    return address or endpoint.endpoint_id
+    return cut(address, _ADDRESS_CHARACTERS) or endpoint.endpoint_id
 
 
 def endpoints_named(account: Account, names: Iterable[str | None]) -> dict[str, EndpointState]:

@@ -35,11 +35,11 @@ from sardonyx.service.rules import (
     unanswered_of,
 )
 from sardonyx.service.service import Service
-from sardonyx.service.summaries.wording import duration
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import Backtest, StoredSubscription
 from sardonyx.store.service.matches import matches_since_change
+from sardonyx.wording import duration
 
 __all__ = ["router"]
 

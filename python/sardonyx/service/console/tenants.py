@@ -21,8 +21,8 @@ from sardonyx.service.api.tenants import state_of
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
-from sardonyx.service.summaries.wording import duration
 from sardonyx.store.scope import NOTICES, Tenant
+from sardonyx.wording import duration
 
 __all__ = ["router"]
 

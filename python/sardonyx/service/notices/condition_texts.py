@@ -14,6 +14,7 @@ from sardonyx.store import Store, feeds
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.conditions import Condition, Key
 from sardonyx.store.service.delivery import endpoints, readers
+from sardonyx.wording import byte_size, cut
 
 __all__ = [
     "ALERT_GONE",
@@ -36,8 +37,6 @@ _TITLE_CHARACTERS = 40
 _LABELLED = ("source", "endpoint", "subscription")
 _FAILED_ADDRESS = re.compile(r"Sending to (\S+) has failed: ")
 _BYTES = re.compile(r"(?<![\w.,])([0-9][0-9,]{4,20}) bytes\b")
-_BINARY_UNITS = (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10))
-_DECIMAL_UNITS = (("GB", 10**9), ("MB", 10**6), ("kB", 10**3))
 _ADVICE = {
     ("endpoint-unreachable", "endpoint-failing"): (
         "Its notifications wait, and are tried again. Check the address and its server"
@@ -76,8 +75,7 @@ def subject_labels(store: Store, conditions: Mapping[Key, Condition]) -> dict[Ke
     titles, labels = feeds.titles(store, {key.subject for key in keys["source"]}), {}
     for key in keys["source"]:
         if title := titles.get((key.subject, key.stream)):
-            title = title if len(title) <= _TITLE_CHARACTERS else f"{title[: _TITLE_CHARACTERS - 1].rstrip()}…"
-            labels[key] = f"The source “{title}”"
+            labels[key] = f"The source “{cut(title, _TITLE_CHARACTERS)}”"
     rows = {row.endpoint_id: row for row in endpoints.named(store, (key.subject for key in keys["endpoint"]))}
     for key in keys["endpoint"]:
         if found := _FAILED_ADDRESS.match(conditions[key].text):  # the endpoint may be removed or corrected by now
@@ -121,9 +119,7 @@ def readable_sizes(text: str) -> str:
     """
 
     def rounded(found: re.Match[str]) -> str:
-        size = int(found[1].replace(",", ""))
-        units = _BINARY_UNITS if size % 1024 == 0 and size % 1000 else _DECIMAL_UNITS
-        return next((f"{round(size / factor, 1):,g} {unit}" for unit, factor in units if size >= factor), found[0])
+        return byte_size(int(found[1].replace(",", "")))
 
     sizes = {found[1].replace(",", ""): rounded(found) for found in _BYTES.finditer(text)}
     return _BYTES.sub(rounded, text) if len(set(sizes.values())) == len(sizes) else text

@@ -14,6 +14,7 @@ from sardonyx.service.notices.condition_texts import STREAM_GONE
 from sardonyx.service.notices.conditions import Conditions
 from sardonyx.store import Store
 from sardonyx.store.service import stream_gaps
+from sardonyx.wording import duration
 
 __all__ = ["History", "QuietStreams"]
 
@@ -177,11 +178,11 @@ class QuietStreams:
         explained = {key.stream for key in lasting if key.kind in ("source-failing", "source-stuck")}
         for stream, history in stopped.items():
             if may_begin and stream not in explained:
-                text = f"No document has arrived. Its longest recent gap was {_duration(history.usual.hours)}"
+                text = f"No document has arrived. Its longest recent gap was {_rough_duration(history.usual.hours)}"
                 self._conditions.about("", stream).begin(_KIND, text, since=history.last_at)
 
 
-def _duration(hours: float) -> str:
+def _rough_duration(hours: float) -> str:
     if hours < 2:
         return "less than two hours"
-    return f"{hours:.0f} hours" if hours < 72 else f"{hours / 24:.0f} days"
+    return duration(round(hours) * 3600 if hours < 72 else round(hours / 24) * 86_400)

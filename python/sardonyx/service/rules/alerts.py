@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
-from itertools import count, product
+from itertools import product
 from typing import Any
 
 from sardonyx._core import query_summary
@@ -33,6 +33,7 @@ from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
 from sardonyx.store.status import set_links
+from sardonyx.wording import numbered
 
 __all__ = ["Alert", "Target", "alert_of", "has_articles", "remove_if_useless", "save_alert"]
 
@@ -186,7 +187,7 @@ def _name_for(
     """The `given` name or a free name made of `words`, or else the name of the same alert."""
     if given.startswith("@") or given in (".", ".."):
         raise InvalidFieldError(f"an alert cannot be called {given!r}; begin its name with a letter")
-    for name in [given] if given else _numbered(name_of_words(words), " "):
+    for name in [given] if given else numbered(name_of_words(words), " "):
         known = account.subscription(name)
         if known is None:
             return name
@@ -196,11 +197,6 @@ def _name_for(
         if replace(known, suspended_at=None).is_the_same(wanted, wishes, delay):
             return name
     raise InvalidFieldError(f"there is a subscription {given!r} already; change that one, or choose another name")
-
-
-def _numbered(name: str, separator: str) -> Iterator[str]:
-    yield name
-    yield from (f"{name}{separator}{number}" for number in count(2))
 
 
 def _endpoint_for(
@@ -243,7 +239,7 @@ def _endpoint_for(
         return current.endpoint_id, _settings_of(current) | times
     stem = re.sub(r"[^A-Za-z0-9._]+", "-", recipient or channel).strip("-.")[:_LONGEST_NAME] or "alerts"
     stem += "-daily" if schedule["digest_at"] else "-quiet" if is_scheduled else ""
-    name = next(each for each in _numbered(stem, "-") if account.endpoint(each) is None)
+    name = next(each for each in numbered(stem, "-") if account.endpoint(each) is None)
     has_links = current is not None and current.reader_links
     return name, {"channel": channel, "recipient": recipient, "reader_links": has_links, **times}
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import count
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts.account import Account
@@ -12,6 +11,7 @@ from sardonyx.service.rules.queries import rule_of
 from sardonyx.service.rules.rule import Rule
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service import activity
+from sardonyx.wording import numbered
 
 __all__ = ["make_separate_stream", "opposite_rule", "payment_rules", "require_one_direction", "separate_stream"]
 
@@ -64,7 +64,7 @@ def separate_stream(account: Account, stream: str, direction: str) -> str | None
         own = account.profile(name)  # an earlier press of the button has made it, but no rule was saved
         return name not in watched and (is_new(account, name) or (own is not None and own.name == profile.name))
 
-    return next(filter(is_free, (stem if number == 1 else f"{stem}-{number}" for number in count(1))))
+    return next(filter(is_free, numbered(stem, "-")))
 
 
 def make_separate_stream(account: Account, stream: str, direction: str) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from itertools import count
 
 from pydantic import TypeAdapter
 
@@ -13,6 +12,7 @@ from sardonyx.profiles import Profile
 from sardonyx.service.rules.rule import ANY
 from sardonyx.service.rules.searches import Formats
 from sardonyx.service.value_paths import uris_of
+from sardonyx.wording import numbered
 
 __all__ = ["Prefixes"]
 
@@ -43,9 +43,7 @@ class Prefixes:
         if (known := next(exact, None) or next(alike, None)) is not None:
             return known
         own = "ns" if own in ("sx", "xs", "fn", ANY) else own  # the query languages and rules bind these
-        free = next(
-            each for each in (f"{own}{number if number > 1 else ''}" for number in count(1)) if each not in listed
-        )
+        free = next(each for each in numbered(own) if each not in listed)
         self.bound[free] = uri
         return free
 

@@ -13,8 +13,9 @@ from sardonyx.profiles.display import formatted
 from sardonyx.service.contracts.transports import Pair
 from sardonyx.service.summaries.rule_comments import RuleComment, comment_in
 from sardonyx.settings import Limits
+from sardonyx.wording import cut
 
-__all__ = ["Key", "Wording", "duration", "short"]
+__all__ = ["Key", "Wording", "short"]
 
 Key = Sequence[Sequence[str]]
 """For each operand, the values that it may have had."""
@@ -27,7 +28,6 @@ _MAX_VALUES = 3
 _MAX_NODES_READ = 20
 _COST_LIMIT = 1_000_000
 _IDENTIFIERS = frozenset({"id", "identifier", "key", "number"})
-_UNITS = ((86_400, "day"), (3600, "hour"), (60, "minute"), (1, "second"))
 _OPERATORS = {">": "more than", ">=": "at least", "<": "less than", "<=": "at most"}
 _FUNCTIONS = {
     "count": "count of different",
@@ -227,21 +227,10 @@ def _label(node: Node) -> str:
     return short(" ".join(node.names[-2:]) if is_vague else node.names[-1])
 
 
-def duration(seconds: float) -> str:
-    """A window in its largest whole unit.
-
-    >>> duration(172_800), duration(5400), duration(3600), duration(0.25)
-    ('2 days', '90 minutes', '1 hour', '0.25 seconds')
-    """
-    size, unit = next((entry for entry in _UNITS if seconds >= entry[0] and not seconds % entry[0]), _UNITS[-1])
-    return f"{seconds / size:,.15g} {unit}{'' if seconds == size else 's'}"
-
-
 def short(text: str, characters: int = _CHARACTERS) -> str:
     r"""The beginning of a text, on one line.
 
     >>> short(" a\n b "), short("abcdef", 4)
     ('a b', 'abc…')
     """
-    text = " ".join(text.split(maxsplit=characters)[:characters])
-    return text if len(text) <= characters else f"{text[: characters - 1]}…"
+    return cut(" ".join(text.split(maxsplit=characters)[:characters]), characters)

@@ -14,7 +14,6 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from itertools import count
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -24,6 +23,7 @@ from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.copies import write_copy
 from sardonyx.system.durable import fsync_path
 from sardonyx.system.logs import LIFECYCLE
+from sardonyx.wording import numbered
 
 __all__ = ["keeping_copy", "without_copies"]
 
@@ -111,7 +111,7 @@ def _mebibytes(size: int) -> str:
 
 
 def _unused_path(folder: Path, stem: str) -> Path:
-    paths = (folder / (f"{stem}.bak" if number == 1 else f"{stem}.{number}.bak") for number in count(1))
+    paths = (folder / f"{name}.bak" for name in numbered(stem, "."))
     return next(path for path in paths if not path.exists())
 
 

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store, samples, tables
-from sardonyx.store.documents import LONGEST_MESSAGE, shortened_message
+from sardonyx.store.documents import LONGEST_MESSAGE
 from sardonyx.store.joins.included_samples import SAMPLE_ID
 from sardonyx.store.reading import history, search
 from sardonyx.store.reading.by_subscription import by_subscription
@@ -35,6 +35,7 @@ from sardonyx.store.scope import EVERYTHING, Scope
 from sardonyx.store.sizes import PART_BYTES, bytes_of
 from sardonyx.store.status import IS_PAUSED, IS_SUSPENDED, PAUSED
 from sardonyx.store.tenants import as_subscription
+from sardonyx.wording import cut
 
 __all__ = ["MANY", "Queries", "as_endpoint", "is_matched", "next_stream", "notified_of"]
 
@@ -632,7 +633,7 @@ def _as_letter(row: Any) -> StoredLetter:
     return StoredLetter(
         row.number,
         row.kind,
-        shortened_message(row.message),
+        cut(row.message, LONGEST_MESSAGE),
         row.document_id,
         row.stream or None,
         row.subscription_id,

@@ -25,6 +25,7 @@ from sardonyx.model import Document, MatchedNode
 from sardonyx.settings import Limits
 from sardonyx.store.reference_data.queries import Values
 from sardonyx.subscriptions.lookups import Use, label
+from sardonyx.wording import cut
 
 __all__ = ["LONG_KEY_CHARACTERS", "Enrichment", "shown"]
 
@@ -168,7 +169,7 @@ class Enrichment:
 
 def shown(key: str) -> str:
     """A key for a message: in quotes, and cut if it is long."""
-    return repr(key if len(key) <= _LONG_KEY else f"{key[:_LONG_KEY]}…")
+    return repr(cut(key, _LONG_KEY))
 
 
 def _named(names: Collection[str], is_attribute: bool) -> str:

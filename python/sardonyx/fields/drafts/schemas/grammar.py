@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import reduce
-from itertools import chain, count
+from itertools import chain
 from operator import add, or_
 from typing import Any
 
@@ -14,6 +14,7 @@ from xmlschema import names
 from xmlschema.validators import XsdAnyElement, XsdElement, XsdGroup
 
 from sardonyx.fields.drafts.schemas.value_types import field_type
+from sardonyx.wording import numbered
 
 __all__ = ["Child", "Content", "Grammar"]
 
@@ -84,7 +85,7 @@ class Grammar:
         if uri not in self.prefixes:
             bindings = chain([("xsi", names.XSI_NAMESPACE)], *(file.namespaces.items() for file in self._files))
             declared = (prefix for prefix, bound in bindings if prefix and bound == uri)
-            candidates = chain(declared, ["ns"], (f"ns{number}" for number in count(2)))
+            candidates = chain(declared, numbered("ns"))
             self.prefixes[uri] = next(prefix for prefix in candidates if prefix not in self.prefixes.values())
         return self.prefixes[uri]
 

@@ -33,7 +33,7 @@ from sardonyx.service.joins.time.outages import SourceProgress, unread_by_stream
 from sardonyx.service.joins.time.pauses import PausedWindow
 from sardonyx.service.joins.time.read_order import ReadOrder
 from sardonyx.service.joins.time.timekeeper import Timekeeper
-from sardonyx.service.summaries.wording import Key, Wording, duration
+from sardonyx.service.summaries.wording import Key, Wording
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
 from sardonyx.store.joins.lookup import UNTIMED, JoinLookup, Missed
@@ -41,6 +41,7 @@ from sardonyx.store.joins.orphans import NO_PUBLISHER
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.store.withholding import with_consequences
+from sardonyx.wording import cut, duration
 
 __all__ = ["Describer"]
 
@@ -685,10 +686,6 @@ def _as_outage(missed: Missed, subscription_id: str, join: _JoinFacts) -> Outage
     return Outage("refused", refused_at, refused_at, stream=missed.stream or None) if is_awaited else None
 
 
-def _truncate(text: str) -> str:
-    return text if len(text) <= _VALUE_CHARACTERS else f"{text[: _VALUE_CHARACTERS - 1]}…"
-
-
 def _key_and_totals(result: str | None) -> tuple[dict[str, str], list[str]]:
     """Parse the key and the aggregates from a result in the default form, even if `SELECT` built it; else empty.
 
@@ -701,6 +698,6 @@ def _key_and_totals(result: str | None) -> tuple[dict[str, str], list[str]]:
         root = fromstring(result)  # noqa: S314  it has no prolog, so no DTD
     except ParseError:
         return {}, []
-    key = {element.get("name", ""): _truncate(element.text or "") for element in root.iterfind("key")}
-    totals = [_truncate(element.text or "") for element in root.iterfind("total")]
+    key = {element.get("name", ""): cut(element.text or "", _VALUE_CHARACTERS) for element in root.iterfind("key")}
+    totals = [cut(element.text or "", _VALUE_CHARACTERS) for element in root.iterfind("total")]
     return (key, totals) if any(totals) else ({}, [])
