@@ -4,8 +4,8 @@ import asyncio
 from typing import Any
 
 from sardonyx.inputs.messages import Message
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceSettings
+from sardonyx.system.backoff import Backoff
 from tests.service.conftest import make
 from tests.support.feeds import stored
 

@@ -1,4 +1,8 @@
-"""`ServiceClient`: publishes batches over HTTP with retries. It needs no extra, so that a bridge stays small."""
+"""`ServiceClient`: publishes batches over HTTP with retries. It needs no extra, so that a bridge stays small.
+
+It uses `http.client`, because urllib3 drops a refusal that arrives over TLS while the body is still being sent. A batch
+that is too large would then be repeated instead of halved. Nor can urllib3's retries move on to the next URL.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlsplit
 
@@ -17,7 +22,7 @@ from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.inputs.splitting import decode
 from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
-from sardonyx.system.backoff import Backoff
+from sardonyx.system.backoff import Backoff, retry_after
 
 __all__ = ["Line", "ServiceClient", "line_of"]
 
@@ -119,8 +124,8 @@ class ServiceClient:
         if response.status != 200:
             node.connection.close()
         if response.status in _TRANSIENT:
-            asked = response.headers.get("Retry-After", "")
-            raise _UnavailableError(_detail(response.status, answer), int(asked) if asked.isdecimal() else 0)
+            asked = retry_after(response.headers.get("Retry-After"), datetime.now(UTC))
+            raise _UnavailableError(_detail(response.status, answer), asked.total_seconds() if asked else 0)
         return response.status, answer
 
     def close(self) -> None:

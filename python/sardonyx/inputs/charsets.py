@@ -1,4 +1,9 @@
-"""The character encoding of XML with a content type (RFC 7303): byte order mark, then header, then declaration."""
+"""The character encoding of XML with a content type (RFC 7303): byte order mark, then header, then declaration.
+
+The core reads the encodings of the WHATWG standard. Headers, mail and the repair of feeds may name any codec of Python,
+such as IBM850 or UTF-32, and these documents are recoded here. One table cannot serve both: the core's would refuse
+them, and the two map a few characters differently, so a change would alter stored ids and fingerprints of feeds.
+"""
 
 from __future__ import annotations
 

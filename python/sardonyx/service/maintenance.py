@@ -12,7 +12,6 @@ from datetime import datetime, timedelta
 from functools import partial
 from zoneinfo import ZoneInfo
 
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.notices.quiet_streams import QuietStreams
 from sardonyx.service.watching import Watch
@@ -25,6 +24,7 @@ from sardonyx.store.service.counters import periods
 from sardonyx.store.service.counters.writing import CounterWriter
 from sardonyx.store.service.maintenance import retention
 from sardonyx.store.service.maintenance.counting import count_matches, mark_reported, silent
+from sardonyx.system.backoff import Backoff
 
 __all__ = ["Maintenance"]
 

@@ -21,7 +21,8 @@ _QUEUE_SECONDS = 1
 class Resolver(AbstractResolver):
     """Prefers the system's resolver, which knows mDNS and VPN domains but blocks a thread for each lookup.
 
-    A lookup that finds no free thread within a second goes to c-ares, which needs none.
+    A lookup that finds no free thread within a second goes to c-ares, which needs none. Neither resolver serves alone:
+    c-ares lacks those names, and a few feeds whose lookups hang would occupy all threads and stop every other request.
     """
 
     def __init__(self) -> None:

@@ -89,7 +89,11 @@ def _measure(path: Path, options: ReadOptions, by_line: bool) -> None:
 
 
 def _write_utf8(path: Path, charset: str | None, spool: IO[bytes]) -> list[str]:
-    """Copy a file as UTF-8; returns the warning for a guessed encoding."""
+    """Copy a file as UTF-8; returns the warning for a guessed encoding.
+
+    Excel saves CSV in Windows-1252. Unlike the repair of documents, this reads no file as a mixture of two encodings,
+    since a query with a misread letter would silently match nothing.
+    """
     encoding, error = _recode(path, None, spool)
     if error is None:
         return []

@@ -1,12 +1,13 @@
-"""`Backoff`: how long to wait before something is tried again."""
+"""How long to wait before something is tried again."""
 
 from __future__ import annotations
 
 import random
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+from email.utils import parsedate_to_datetime
 
-__all__ = ["Backoff"]
+__all__ = ["Backoff", "retry_after"]
 
 _MOST_DOUBLINGS = 20
 
@@ -37,3 +38,24 @@ class Backoff:
         growth = failures if self.is_linear else 1 << min(max(failures - 1, 0), _MOST_DOUBLINGS)
         delay = min(self.first * growth, self.first if self.longest is None else self.longest)
         return float(asked.total_seconds() if asked else delay) * random.uniform(*self.jitter)  # noqa: S311  no secret
+
+
+def retry_after(value: str | None, now: datetime) -> timedelta | None:
+    """What the header `Retry-After` asks for: seconds or a date, at most a day. None for any other value.
+
+    >>> retry_after("120", datetime(2026, 5, 1))
+    datetime.timedelta(seconds=120)
+    >>> retry_after("Fri May  1 00:01:00 2026", datetime(2026, 5, 1, tzinfo=UTC))
+    datetime.timedelta(seconds=60)
+    """
+    if value is None:
+        return None
+    try:
+        if value.strip().replace(".", "", 1).isdecimal():  # Discord gives fractions
+            wait = timedelta(seconds=float(value))
+        else:
+            moment = parsedate_to_datetime(value)
+            wait = moment.replace(tzinfo=moment.tzinfo or UTC) - now  # the asctime format names no zone
+    except (ValueError, OverflowError, TypeError):
+        return None
+    return min(max(wait, timedelta()), timedelta(days=1))

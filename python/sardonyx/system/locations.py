@@ -40,6 +40,9 @@ def is_postgresql_url(location: str) -> bool:
 def redacted(location: str) -> str:
     """A path as it is, or a URI without credentials and query, for messages.
 
+    It hides more than `public_url` in `inputs/feeds/links.py`, whose results are the stored names of sources.
+    `urlsplit` would take a password with a slash for a part of the path.
+
     >>> redacted("postgresql://ann:a/secret@db/shop?sslpassword=secret"), redacted("what?.db")
     ('postgresql://***@db/shop', 'what?.db')
     """

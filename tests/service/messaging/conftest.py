@@ -7,9 +7,9 @@ import pytest
 
 from sardonyx.service import create_app
 from sardonyx.service.connectors.messaging import inbox
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery import worker
 from sardonyx.service.sources import runner
+from sardonyx.system.backoff import Backoff
 from tests.service.conftest import make, soon
 from tests.support.queues import SCHEMES, Queue
 from tests.support.servers.message_brokers import Artemis, Classic, Mosquitto, RabbitMQ

@@ -12,9 +12,9 @@ from sardonyx.inputs.messages import Message
 from sardonyx.service import ServiceSettings
 from sardonyx.service.connectors.feed.numbered import NumberedSettings
 from sardonyx.service.connectors.feed.source import FeedSettings
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import MessageBatch, Source
 from sardonyx.service.sources import links
+from sardonyx.system.backoff import Backoff
 from tests.service.conftest import make, soon
 from tests.service.records import KINDS, ONE, THREE, TWO, QueueSettings, announcement, deliver, shown, snapshot
 from tests.support.feeds import Poller, serving, stored

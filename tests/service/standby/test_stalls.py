@@ -8,10 +8,10 @@ import psycopg
 import pytest
 
 from sardonyx import Document
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.service.delivery import endpoints, log_end
+from sardonyx.system.backoff import Backoff
 from tests.service.conftest import listening, make, soon
 from tests.service.event_streams import publish
 from tests.service.receiver import receiving

@@ -1,4 +1,8 @@
-"""The text of feeds, also of those whose bytes do not fit their encoding."""
+"""The text of feeds, also of those whose bytes do not fit their encoding.
+
+The fingerprints of entries are stored, and depend on this text. With a detector of charsets, a new entry or a new
+version of the detector could change how the other entries are read, and these would be published again.
+"""
 
 from __future__ import annotations
 

@@ -82,7 +82,10 @@ def tokens_of(url: str) -> list[tuple[str, str]]:
 
 
 def public_url(url: str) -> str:
-    """A URL as it is shown and stored: without `user:password`, and with its tokens masked."""
+    """A URL as it is shown and stored: without `user:password`, and with its tokens masked.
+
+    Unlike `system.locations.redacted`, it keeps the query, which tells the feeds of one site apart.
+    """
     return mask_tokens(split_credentials(url)[0])
 
 

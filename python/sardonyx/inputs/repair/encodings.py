@@ -13,6 +13,7 @@ from sardonyx.inputs.streams import PAUSE, Stream
 __all__ = ["ESCAPED_BYTES", "WINDOWS_1252", "with_repaired_encoding"]
 
 WINDOWS_1252 = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
+"""The character of each byte. Python's codec refuses five bytes, which the web reads as control characters."""
 ESCAPED_BYTES = {0xDC00 + byte: WINDOWS_1252[byte] for byte in range(128, 256)}
 """Translates the invalid bytes that the error handler `surrogateescape` has kept."""
 

@@ -9,7 +9,6 @@ from datetime import timedelta
 from typing import Any
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.transports import CONFIRMATION_DAYS, Outcome
 from sardonyx.service.delivery.attempts import Attempt, Supervised
 from sardonyx.service.delivery.worker import TOLD_AFTER
@@ -17,6 +16,7 @@ from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.service.wiring import Stages
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.service.delivery import confirmations, endpoints
+from sardonyx.system.backoff import Backoff
 
 __all__ = [
     "TooManyConfirmationsError",

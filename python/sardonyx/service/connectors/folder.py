@@ -29,10 +29,10 @@ from sardonyx.model import Document
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.publishing.intake.seen_records import SeenRecords
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.record_notices import record_source, report_skipped
+from sardonyx.system.backoff import Backoff
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
 

@@ -8,9 +8,9 @@ all origins would give stored documents new ids, and so publish them again after
 """
 
 from sardonyx.inputs.messages import Message
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceContext, SourceError, SourceSettings
 from sardonyx.service.contracts.transports import ChannelSettings, Outcome, OutgoingMessage, Transport, TransportContext
+from sardonyx.system.backoff import Backoff
 
 Batch = MessageBatch
 """The former name of `MessageBatch`."""

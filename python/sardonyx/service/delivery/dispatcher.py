@@ -12,7 +12,6 @@ from weakref import WeakValueDictionary
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.clock import Clock
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.channels import Channels, Sender, may_receive
 from sardonyx.service.delivery.health import Health
@@ -27,6 +26,7 @@ from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.service.channels import end_backoff
 from sardonyx.store.service.delivery import endpoints
 from sardonyx.store.service.delivery.endpoints import Progress
+from sardonyx.system.backoff import Backoff
 
 __all__ = ["Dispatcher"]
 

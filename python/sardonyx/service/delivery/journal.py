@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Callable
 from operator import attrgetter
 
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.delivery.log import Entry
@@ -16,6 +15,7 @@ from sardonyx.store import Store
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.service.delivery import endpoints
 from sardonyx.store.service.delivery.endpoints import Outcomes, Progress
+from sardonyx.system.backoff import Backoff
 
 _WRITE_SECONDS = 0.1
 """After a crash, what was delivered in this time is delivered again."""

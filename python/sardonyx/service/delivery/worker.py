@@ -10,7 +10,6 @@ from functools import partial
 from typing import Any
 
 from sardonyx.service.clock import Clock
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.channels import Sender
 from sardonyx.service.delivery.health import Health
@@ -18,6 +17,7 @@ from sardonyx.service.delivery.holding import Holding
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
 from sardonyx.store.service.delivery.endpoints import Progress
+from sardonyx.system.backoff import Backoff
 
 __all__ = ["TOLD_AFTER", "Tell", "Worker"]
 

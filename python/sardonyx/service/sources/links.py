@@ -14,10 +14,10 @@ from sardonyx.inputs.bodies import served
 from sardonyx.inputs.extraction import Link
 from sardonyx.inputs.feeds.links import public_url
 from sardonyx.inputs.messages import Message
-from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.fetching import ACCEPT_XML, FeedPool, Fetcher, FetchError, origin
+from sardonyx.system.backoff import Backoff, retry_after
 
 __all__ = ["Downloader", "OnRetry"]
 

@@ -19,7 +19,6 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES, MESSAGES
 from sardonyx.publishing.intake.seen_records import DeliveredRecords
-from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.joins import Input, SourceProgress
@@ -35,6 +34,7 @@ from sardonyx.store.db.failures import DATABASE_ERRORS, failure_of
 from sardonyx.store.details import Outage
 from sardonyx.store.pipelines import Pipeline
 from sardonyx.store.records import Published
+from sardonyx.system.backoff import Backoff
 from sardonyx.system.threads import OwnThreads
 
 __all__ = ["Runner"]

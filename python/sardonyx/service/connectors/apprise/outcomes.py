@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 
 from sardonyx.service.connectors.apprise.failures import Report
 from sardonyx.service.connectors.apprise.wire import Exchange
-from sardonyx.service.contracts.backoff import retry_after
 from sardonyx.service.contracts.transports import Outcome, Verdict
 from sardonyx.service.outgoing import REFUSES_CONTENT
+from sardonyx.system.backoff import retry_after
 
 __all__ = ["Fault", "Reply", "failure_of", "seconds_until_reset"]
 

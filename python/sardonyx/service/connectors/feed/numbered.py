@@ -23,11 +23,11 @@ from sardonyx.model import DeadLetter
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.connectors.feed.settings import PolledSettings
-from sardonyx.service.contracts.backoff import retry_after
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FeedPool, FetchError, origin
 from sardonyx.settings import Limits
+from sardonyx.system.backoff import retry_after
 
 __all__ = ["NumberedSettings", "NumberedSource"]
 

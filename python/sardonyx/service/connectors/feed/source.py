@@ -31,13 +31,13 @@ from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_m
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.feed.sorting import PENDING, Sorter
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
-from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
 from sardonyx.service.sources.record_notices import note_records, report_reformatted, watch
 from sardonyx.store.outcomes import DocumentOutcomes
+from sardonyx.system.backoff import Backoff, retry_after
 
 __all__ = ["FeedSettings", "FeedSource"]
 

@@ -20,7 +20,6 @@ from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
 from sardonyx.service.connectors.webhook.headers import check_headers
 from sardonyx.service.connectors.webhook.limiter import Limiter, host_of
-from sardonyx.service.contracts.backoff import retry_after
 from sardonyx.service.contracts.transports import (
     Destination,
     Endpoint,
@@ -33,6 +32,7 @@ from sardonyx.service.contracts.transports import (
 from sardonyx.service.settings import WebhookSettings
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import prefix_in
+from sardonyx.system.backoff import retry_after
 from sardonyx.system.redaction import redact
 
 __all__ = ["WebhookTransport", "new_secret"]

@@ -1,4 +1,8 @@
-"""Access tokens for a mail server, from the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4)."""
+"""Access tokens for a mail server, from the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4).
+
+oauthlib sends no request, and requests-oauthlib would bypass the check of addresses. Its parser cannot replace
+`_token_in` either: it accepts a token with control characters, which separate the fields of XOAUTH2.
+"""
 
 from __future__ import annotations
 
