@@ -74,10 +74,10 @@ def stored(**fields: Any) -> SharedSettings:
 def test_every_setting_is_classified() -> None:
     copied = {prefix + name for prefix, names in COPIED.items() for name in names.split()}
     assert set(keys_of(PublishingSettings)) == copied | FILES | SECRET | LOCAL
-    shared = stored(streams={"x": {}}, lookups={"x": {"query": "SELECT 1, 2"}}, broker={"limits": {"repair": True}})
+    shared = stored(streams={"x": {}}, lookups={"x": {"query": "SELECT 1, 2"}})
     with_zone = stored(broker={"joins": {"timestamps": {"x": "/a/@t"}, "time_zone": "+02:00"}})
     assert with_zone.values["broker"]["joins"]["time_zone"] == "+02:00"
-    assert set(paths_of(shared.values)) == copied - {"broker.joins.time_zone"}
+    assert set(paths_of(shared.values)) == copied
     assert ServiceSettings.model_fields.keys() - PublishingSettings.model_fields.keys() == CONNECTIONS | SERVICE_ONLY
     assert StreamSettings.model_fields.keys() - StreamRules.model_fields.keys() == {"sources"}
     of_sources = {*TopicSettings.model_fields, *JobSettings.model_fields}
@@ -94,10 +94,6 @@ def test_values_are_the_services_and_threads_are_local(tmp_path: Path) -> None:
     local = PublishingSettings(streams={**fields["streams"], "b": {}}, broker={"joins": joins, "threads": 1})
     assert shared.resolve(local, tmp_path) == PublishingSettings(**fields, broker=local.broker)
     assert shared.overridden(local) == ["streams.b.keep_days", "lookups.credit"]
-
-
-def test_unused_settings_that_an_earlier_release_lacks_are_left_out() -> None:
-    assert {"broker.limits.repair", "broker.joins.time_zone"}.isdisjoint(paths_of(stored().values))
 
 
 def test_a_setting_of_a_later_release_is_named(tmp_path: Path) -> None:

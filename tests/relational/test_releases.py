@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import lzma
+import sqlite3
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -15,15 +16,18 @@ from unittest.mock import ANY
 
 import psycopg
 import pytest
+from click.testing import CliRunner
 
 from sardonyx import Document
+from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import SavedIndex, Store, match_waiting
-from sardonyx.store.db import schema
-from sardonyx.store.db.database import has_extras
+from sardonyx.store.db import engines, schema
+from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.db.schema import _known_revisions
+from sardonyx.store.following import StoreReader, open_served
 from tests.releases.writers.sql import ORDER, insert
 from tests.service.conftest import make, soon
 from tests.service.receiver import receiving
@@ -48,6 +52,11 @@ def installed(server: str, tmp_path: Path) -> str:
     ((behind,),) = sql(url, "SELECT max(transaction::text::bigint) - txid_current() FROM notification")
     sql(url, *["SELECT txid_current()"] * max(1, behind))
     return url
+
+
+def reinstall(url: str) -> None:
+    with Store(url) as store:
+        install(store)
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])
@@ -152,57 +161,95 @@ def test_a_waiting_upgrade_lets_the_application_write(installed: str, statement:
             assert not opening.done()
         sql(installed, "SET lock_timeout = '10s'", insert("meanwhile"))
     with opening.result() as store:
-        assert has_extras(store.engine)
+        assert may_read_extras(store.engine)
         assert "big" in notified(store)["meanwhile"]
 
 
-def test_an_upgrade_is_postponed_while_tables_stay_locked(
-    installed: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("table", ["store", "alembic_version"])
+def test_an_upgrade_is_refused_while_tables_stay_locked(
+    installed: str, table: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(schema, "_ATTEMPTS", 1)
-    with psycopg.connect(installed) as slow:
-        slow.execute("TABLE store")
-        with Store(installed) as store:
-            store.publish([Document("meanwhile", ORDER, "shop")], store.broker())
-            with pytest.raises(SettingsError, match="not upgraded"):
-                install(store)
-        with pytest.raises(SettingsError, match="postponed"):
-            make(tmp_path, store=installed)
+    with unchanged(installed, may_add=False), psycopg.connect(installed) as slow:
+        slow.execute(f"TABLE {table}")
+        with pytest.raises(SettingsError, match=r"its tables stay locked.*pg_stat_activity"):
+            Store(installed)
     with Store(installed) as store:
-        assert has_extras(store.engine)
-        assert "big" in notified(store)["meanwhile"]
+        assert "big" in store.broker()
 
 
-def test_a_role_that_may_not_migrate(installed: str) -> None:
-    """It works before the owner has opened the store, and keeps its privileges after that."""
+def test_an_upgrade_is_refused_while_the_file_stays_locked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(engines, "_BUSY_SECONDS", 0)
+    file = unpack("store.db", tmp_path)
+    with unchanged(file, may_add=False), closing(sqlite3.connect(file)) as slow:
+        slow.execute("BEGIN IMMEDIATE")
+        with pytest.raises(SettingsError, match=r"another process locks its file.*stop that process"):
+            Store(file)
+
+
+def test_an_upgrade_is_refused_on_a_read_only_connection(installed: str) -> None:
+    with pytest.raises(SettingsError, match=r"the connection is read-only.*on the primary"):
+        Store(f"{installed}&options=-c%20default_transaction_read_only%3Don")
+
+
+def test_a_reader_that_may_not_migrate(installed: str) -> None:
+    """It is refused until the owner has opened the store, and keeps its privileges after that."""
     sql(installed, "CREATE ROLE auditor LOGIN", "GRANT SELECT ON ALL TABLES IN SCHEMA public TO auditor")
-    for role in ("auditor", "postgres", "auditor"):
-        with Store(installed.replace("postgres@", f"{role}@")) as store:
-            assert len(list(listen(store, timeout=0))) == len(EXPECTED["listen"])
+    url = installed.replace("postgres@", "auditor:s3cret@")
+    with pytest.raises(SettingsError, match=r"lacks a privilege.*as the owner of its tables") as refused:
+        Store(url)
+    assert "s3cret" not in str(refused.value)
+    Store(installed).close()
+    with Store(url) as store:
+        assert len(list(listen(store, timeout=0))) == len(EXPECTED["listen"])
 
 
 def test_a_writer_that_may_not_migrate(installed: str) -> None:
-    """It publishes before and after the owner's upgrade, which gives it the new tables."""
+    """It publishes after the owner's upgrade, which gives it the new tables."""
     grants = (f"GRANT ALL ON ALL {kind} IN SCHEMA public TO clerk" for kind in ("TABLES", "SEQUENCES"))
     sql(installed, "CREATE ROLE clerk LOGIN", *grants)
-    for name in ("before", "after"):
-        with Store(installed.replace("postgres@", "clerk@")) as store:
-            store.register_many([("at once", "/memo")])
-            store.register_many([("later", "/memo")], delay=timedelta(microseconds=1))
-            found = [*store.publish([Document(name, "<memo/>")], store.broker()), *match_waiting(store)]
-            assert [each.subscription_id for each in found if each.document_id == name] == ["at once", "later"]
-            assert has_extras(store.engine) == (name == "after")
-            assert store.unregister(["at once", "later"]) == []
-        Store(installed).close()
+    url = installed.replace("postgres@", "clerk@")
+    with unchanged(installed, may_add=False):
+        result = CliRunner().invoke(main, ["relational", "match-waiting", url])
+        assert (result.exit_code != 0, "as the owner of its tables" in result.output) == (True, True)
+    reinstall(installed)
+    with Store(url) as store:
+        store.register_many([("at once", "/memo")])
+        store.register_many([("later", "/memo")], delay=timedelta(microseconds=1))
+        found = [*store.publish([Document("memo", "<memo/>")], store.broker()), *match_waiting(store)]
+        assert [each.subscription_id for each in found if each.document_id == "memo"] == ["at once", "later"]
+        assert may_read_extras(store.engine)
+        assert store.unregister(["at once", "later"]) == []
 
 
-def test_nothing_is_held_that_the_installed_function_would_miss(installed: str) -> None:
-    """Until `install` is run again, the shortest delay serves all."""
+def test_followers_require_a_current_store(old: Database) -> None:
+    url = old if isinstance(old, str) else f"sqlite:///{old}"
+    reader, remedy = StoreReader(url), r"is of an earlier release.*start this release's service"
+    with unchanged(old, may_add=False):
+        with pytest.raises(SettingsError, match=remedy):
+            reader.count_matched_apart()
+        if url == old:
+            with pytest.raises(SettingsError, match=remedy):
+                open_served(url)
+    Store(old).close()
+    assert reader.count_matched_apart() == 1
+
+
+def test_documents_wait_until_the_functions_are_installed_again(installed: str, tmp_path: Path) -> None:
+    """The release's `match_waiting()` would never log the notifications that are held."""
+    remedy = "run `sardonyx relational install URL`"
+    with pytest.raises(SettingsError, match=remedy):
+        make(tmp_path, store=installed)
     with Store(installed) as store:
         for name, delay in (("quick", timedelta(microseconds=1)), ("slow", timedelta(days=1))):
             store.register_many([(name, "/memo")], delay=delay)
         store.publish([Document("memo", "<memo/>")], store.broker())
-        assert {"quick", "slow"} <= {each.subscription_id for each in match_waiting(store)}
+        with unchanged(installed, may_add=False), pytest.raises(SettingsError, match=remedy):
+            match_waiting(store)
+        install(store)
+        found = [(each.document_id, each.subscription_id) for each in match_waiting(store)]
+    assert sorted(found) == [("memo", "quick"), ("o1", "late"), ("o2", "late"), ("o3", "late")]
+    assert sql(installed, "SELECT document_id, subscription_id FROM sardonyx_held_notification") == [("memo", "slow")]
 
 
 def test_an_installation_outside_of_public_keeps_its_lock(installed: str) -> None:
@@ -221,6 +268,8 @@ def test_an_installation_outside_of_public_keeps_its_lock(installed: str) -> Non
 
 
 def test_the_service_delivers_from_its_cursor(installed: str, tmp_path: Path) -> None:
+    reinstall(installed)
+
     async def run() -> None:
         async with receiving() as receiver:
             sql(installed, f"UPDATE endpoint SET url = '{receiver.url}'")
@@ -254,6 +303,7 @@ def test_a_foreign_table_with_the_name_of_the_search_index(installed: str, tmp_p
     """The service searches without an index."""
     sql(installed, "CREATE EXTENSION IF NOT EXISTS pg_trgm", "DROP INDEX IF EXISTS subscription_search")
     sql(installed, "CREATE TABLE subscription_search AS SELECT 7")
+    reinstall(installed)
     service = make(tmp_path, store=installed)
     found = service.subscriptions("swiss")
     asyncio.run(service.close())
@@ -304,7 +354,7 @@ def test_another_role_upgrades_for_the_owner(installed: str, role: str) -> None:
     sql(installed, f"CREATE ROLE {admin} LOGIN {role.format(owner=owner)}", f"GRANT CREATE ON SCHEMA public TO {admin}")
     for name in (admin, owner):
         with Store(installed.replace("postgres@", f"{name}@")) as store:
-            assert has_extras(store.engine)
+            assert may_read_extras(store.engine)
 
 
 def test_the_upgrade_opens_no_way_around_row_level_security(installed: str) -> None:

@@ -196,10 +196,6 @@ def servers_of(cluster: Mapping[str, object]) -> list[str]:
 def _plain_values(settings: PublishingSettings) -> dict[str, Any]:
     values: dict[str, Any] = to_jsonable_python(settings.model_dump(exclude=_NOT_COPIED))
     values["broker"]["notification_ids"] = chosen_rule(settings.broker.notification_ids)
-    if not settings.broker.limits.repair:  # Spark may still run a release without this setting
-        del values["broker"]["limits"]["repair"]
-    if settings.broker.joins.time_zone is None:  # likewise
-        del values["broker"]["joins"]["time_zone"]
     return values
 
 

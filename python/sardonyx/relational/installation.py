@@ -11,7 +11,7 @@ from sardonyx.relational.databases import connected
 from sardonyx.relational.listening import START, Position, listen
 from sardonyx.relational.population import MatchingTables
 from sardonyx.relational.tables import MATCHING
-from sardonyx.store import Store, tables
+from sardonyx.store import Store
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.components import INSTALLATION
 from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, literal
@@ -71,15 +71,11 @@ def install(store: Store) -> None:
     of the subscriptions take effect after `sardonyx.relational.update`. Thread-safe.
 
     Raises `SettingsError`, before writing, for a store in SQLite, a first installation in a database that is not UTF8,
-    a store whose upgrade was postponed, and if an object of the user's has a name that it needs.
+    and if an object of the user's has a name that it needs.
     """
     with closing(connected(store)) as connection:
         with connection.transaction():
             check_installing(connection.catalog)
-            if not connection.catalog.find([tables.held_notification.name]):
-                raise SettingsError(
-                    "the store is not upgraded; open it as the owner of its tables, when no transaction locks them"
-                )
             if problem := _encoding_problem(connection.catalog):
                 _log.warning("%s", problem)
         population = MatchingTables(store, connection)

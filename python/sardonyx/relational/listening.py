@@ -28,7 +28,7 @@ class _Row(NamedTuple):
     subscription_id: str
     result: str | None
     notification_id: str | None
-    details: str | None = None
+    details: str | None
 
 
 class Position(NamedTuple):
@@ -129,9 +129,6 @@ class _Cursor:
     def __init__(self, catalog: Catalog, after: Position) -> None:
         self._execute = catalog.execute
         self._table = catalog.namespace.qualified("notification")
-        # A store of an early release is usable without an upgrade, and then lacks this column.
-        has_details = catalog.matching_tables({"notification": ["details"]})
-        self._columns = ", ".join(name for name in _Row._fields if has_details or name != "details")
         transaction, self._number = map(int, after)
         self._is_by_number = transaction >= _BY_NUMBER
         self._transaction = transaction - _BY_NUMBER if self._is_by_number else transaction
@@ -201,6 +198,6 @@ class _Cursor:
 
     def _select(self, condition: str, order: str) -> Sequence[Any]:
         return self._execute(
-            f"SELECT transaction::text::bigint AS xid, number, {self._columns} "
+            f"SELECT transaction::text::bigint AS xid, number, {', '.join(_Row._fields)} "
             f"FROM {self._table} WHERE {condition} ORDER BY {order} LIMIT 1000"
         )

@@ -15,7 +15,8 @@ from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
 from sardonyx.store import tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import is_in_force, version_of
+from sardonyx.store.db.database import version_of
+from sardonyx.store.status import IS_IN_FORCE
 from sardonyx.subscriptions.lookups import FUNCTION, rows_with_lookups
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
@@ -46,18 +47,17 @@ class Changes:
 def read_changes(connection: sa.Connection, since: int) -> Iterator[Changes]:
     """The changes after a version, in the connection's snapshot."""
     known, gone, former = tables.subscription.c, tables.unregistered.c, tables.former_subscription.c
-    is_matched = is_in_force(connection)
     # Those with a delay are not there for whoever matches at once.
-    is_absent = known.delay_seconds.is_not(None) | ~is_matched
+    is_absent = known.delay_seconds.is_not(None) | ~IS_IN_FORCE
     removed = sa.union_all(
         sa.select(gone.subscription, gone.subscription_id).where(gone.version > since),
         sa.select(known.number, known.subscription_id).where(known.version > since, is_absent),
     )
     columns = [known[name] for name in CHANGED.names]
-    current = sa.select(*columns).where(known.version > since, known.delay_seconds.is_(None), is_matched)
+    current = sa.select(*columns).where(known.version > since, known.delay_seconds.is_(None), IS_IN_FORCE)
     unregistered = [(number, name) for number, name in connection.execute(removed)] if since else []
     delayed = sa.union_all(
-        sa.select(*columns).where(known.version > since, known.delay_seconds.is_not(None), is_matched),
+        sa.select(*columns).where(known.version > since, known.delay_seconds.is_not(None), IS_IN_FORCE),
         sa.select(-former.number, *(former[name] for name in FIELDS)).where(former.until_version > since),
     )
     with closing(as_tables(connection, current)) as registered, closing(as_tables(connection, delayed)) as waiting:
@@ -67,9 +67,7 @@ def read_changes(connection: sa.Connection, since: int) -> Iterator[Changes]:
 def read_in_force(connection: sa.Connection, subscription_ids: Sequence[str]) -> Iterator[pa.Table]:
     """Those of some subscriptions that are matched at once, as `Changes.registered` has them."""
     known = tables.subscription.c
-    rows = sa.select(*(known[name] for name in CHANGED.names)).where(
-        known.delay_seconds.is_(None), is_in_force(connection)
-    )
+    rows = sa.select(*(known[name] for name in CHANGED.names)).where(known.delay_seconds.is_(None), IS_IN_FORCE)
     for start in range(0, len(subscription_ids), 1000):
         yield from as_tables(connection, rows.where(known.subscription_id.in_(subscription_ids[start : start + 1000])))
 
@@ -78,7 +76,7 @@ def read_with_lookups(connection: sa.Connection, since: int, until: int | None =
     """Of `Changes.registered`, the filters that use look-ups; with `until`, none that changed after that version."""
     known = tables.subscription.c
     rows = sa.select(*(known[name] for name in CHANGED.names)).where(
-        known.query.contains(FUNCTION), is_in_force(connection), known.version > since if since else sa.true()
+        known.query.contains(FUNCTION), IS_IN_FORCE, known.version > since if since else sa.true()
     )
     for table in as_tables(connection, rows if until is None else rows.where(known.version <= until)):
         yield table.take(pa.array(rows_with_lookups(table), pa.int64()))

@@ -15,7 +15,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 from sardonyx.model import DeadLetter, Document, Notification, join_fields
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.store import tables
-from sardonyx.store.db.database import has_extras
+from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.details import Details
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.fan_outs import FanOutColumns
@@ -93,7 +93,7 @@ def write_derived(connection: sa.Connection, documents: Sequence[Document], orig
 
     It has None for those that were published because time passed.
     """
-    if documents and has_extras(connection):
+    if documents and may_read_extras(connection):
         insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
         now = datetime.now(UTC)
         values = (
@@ -127,13 +127,13 @@ def as_notifications(connection: sa.Connection, ids: NotificationIds, rows: Sequ
 def _streams(connection: sa.Connection, rows: Sequence[Any]) -> dict[int | str, str | None]:
     """The stream of each document: by its number, or the id of a derived one."""
     found = list(select_among(connection, _DOCUMENTS, {row.document for row in rows}))
-    if has_extras(connection):
+    if may_read_extras(connection):
         found += select_among(connection, _DERIVED, {row.document_id for row in rows if row.document is None})
     return {key: stream or None for key, stream in found}
 
 
 def _results(connection: sa.Connection, rows: Sequence[Any]) -> list[str | None]:
-    found = select_among(connection, _SHARED, {row.document for row in rows}) if has_extras(connection) else ()
+    found = select_among(connection, _SHARED, {row.document for row in rows}) if may_read_extras(connection) else ()
     shared = {(number, *member): result for number, members, result in found for member in json.loads(members)}
     if not shared:
         return [row.result for row in rows]

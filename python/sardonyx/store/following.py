@@ -7,6 +7,7 @@ import re
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from urllib.parse import unquote_plus
 
 import sqlalchemy as sa
@@ -15,8 +16,7 @@ from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.store import tables
 from sardonyx.store.changes import first_with
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import has_once_per, has_tenants
-from sardonyx.store.db.schema import check_not_newer, has_store, is_current
+from sardonyx.store.db.schema import HOW_TO_UPGRADE, check_not_newer, has_store, is_current
 from sardonyx.store.db.urls import parse_postgresql
 from sardonyx.store.store import Store, WritableStore
 from sardonyx.system.locations import is_postgresql_url, redacted
@@ -25,12 +25,20 @@ __all__ = ["StoreReader", "open_served"]
 
 
 class _UnmigratedStore(Store):
-    """Only for reading subscriptions, whose columns are the same in all releases."""
+    """Only for reading a current store."""
 
     _purpose = "reading"
 
     def _migrate(self) -> None:
-        """Leave that to the owner: an earlier release cannot open a migrated store."""
+        """Leave that to the owner, whose service may still run an earlier release."""
+
+
+def _require_current(name: str, if_missing: str, catalog: Catalog) -> None:
+    if not has_store(catalog):
+        raise SettingsError(if_missing)
+    check_not_newer(catalog)
+    if not is_current(catalog):
+        raise SettingsError(f"{name} is of an earlier release, and this process does not upgrade it; {HOW_TO_UPGRADE}")
 
 
 def open_served(url: str, schema: str | None = None) -> Store:
@@ -40,15 +48,8 @@ def open_served(url: str, schema: str | None = None) -> Store:
         raise SettingsError(
             f"{name} is a SQLite file, which only the service can write; move it to PostgreSQL, and set `store`"
         )
-
-    def require_current(catalog: Catalog) -> None:
-        if has_store(catalog):
-            check_not_newer(catalog)
-        if not is_current(catalog):
-            state = "is of an earlier release" if has_store(catalog) else "does not exist"
-            raise SettingsError(f"{name} {state}; check `store` and `schema`, and start this release's service first")
-
-    return WritableStore(url, schema=schema, precheck=require_current)
+    missing = f"{name} does not exist; check `store` and `schema`, and start this release's service first"
+    return WritableStore(url, schema=schema, precheck=partial(_require_current, name, missing))
 
 
 class StoreReader:
@@ -62,7 +63,7 @@ class StoreReader:
 
     @contextmanager
     def opened(self) -> Iterator[Store]:
-        """The store. Raises `SettingsError` if there is none, and database errors as `SubscriptionFileError`."""
+        """The store. Raises `SettingsError` unless it is current, and database errors as `SubscriptionFileError`."""
         try:
             if isinstance(self._store, str):
                 self._store = self._open(self._store)
@@ -74,25 +75,17 @@ class StoreReader:
     def count_matched_apart(self) -> int:
         """How many active subscriptions an index of the store lacks: delayed ones, and tenants' isolated joins."""
         known = tables.subscription.c
-        is_apart: sa.ColumnElement[bool] = known.delay_seconds.is_not(None)
+        is_apart = known.suspended_at.is_(None) & (known.delay_seconds.is_not(None) | known.is_isolated.is_not(None))
         with self.opened() as store, store.reading() as connection:
-            if has_tenants(connection):
-                is_apart = known.suspended_at.is_(None) & (is_apart | known.is_isolated.is_not(None))
             return connection.scalar(sa.select(sa.func.count()).where(is_apart)) or 0
 
     def has_once_per(self) -> bool:
         """Whether a subscription has `once_per`, which only the service applies."""
         with self.opened() as store, store.reading() as connection:
-            return has_once_per(connection) and first_with(connection, "once_per", 0) is not None
+            return first_with(connection, "once_per", 0) is not None
 
     def _open(self, given: str) -> Store:
-        missing = SettingsError(f"{self.name} does not exist: check the URL, and on PostgreSQL its ?schema=NAME")
-
-        def require_store(catalog: Catalog) -> None:
-            if not has_store(catalog):
-                raise missing
-            check_not_newer(catalog)
-
+        missing = f"{self.name} does not exist: check the URL, and on PostgreSQL its ?schema=NAME"
         address, schema = given, None
         if found := re.search(r"(?<=[?&])schema=([^&]*)&?", given):  # libpq would refuse this parameter
             address = (given[: found.start()] + given[found.end() :]).rstrip("?&")
@@ -108,5 +101,5 @@ class StoreReader:
             except (sa.exc.ArgumentError, ValueError):
                 raise SettingsError(f"{self.name} has no valid URL") from None
             if url.get_backend_name() == "sqlite" and not os.path.isfile(url.database or ""):
-                raise missing
-        return _UnmigratedStore(address, schema=schema, precheck=require_store)
+                raise SettingsError(missing)
+        return _UnmigratedStore(address, schema=schema, precheck=partial(_require_current, self.name, missing))

@@ -11,14 +11,13 @@ import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables
-from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import Database, has_once_per, has_tenants, version_of
+from sardonyx.store.db.database import version_of
 from sardonyx.store.once import key_paths
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
-__all__ = ["ActiveChanges", "keeps_outlines", "read_active"]
+__all__ = ["ActiveChanges", "read_active"]
 
 
 class ActiveChanges(NamedTuple):
@@ -41,11 +40,6 @@ class ActiveChanges(NamedTuple):
         return {*self.area_streams, *self.key_paths}
 
 
-def keeps_outlines(database: Database, connection: sa.Connection) -> bool:
-    """Whether the store's service takes outlines in place of unwanted alerts."""
-    return bool(Catalog.of(connection, database.namespace).matching_tables({tables.alert_outline.name: ["outline"]}))
-
-
 @contextmanager
 def read_active(connection: sa.Connection, since: int, *, skips_plain_filters: bool = False) -> Iterator[ActiveChanges]:
     """The changes after a version, in the connection's snapshot.
@@ -55,13 +49,13 @@ def read_active(connection: sa.Connection, since: int, *, skips_plain_filters: b
     since its subscription may have become a plain filter.
     """
     known, gone = tables.subscription.c, tables.unregistered.c
-    is_active = known.suspended_at.is_(None) if has_tenants(connection) else sa.true()
+    is_active = known.suspended_at.is_(None)
     current = sa.select(*(known[name] for name in FIELDS)).where(known.version > since, is_active)
     outdated = sa.select(known.subscription_id).where(known.version > since)
     if not skips_plain_filters:
         outdated = outdated.where(~is_active)
         streams = connection.scalars(sa.select(known.stream).where(known.area.is_not(None), is_active).distinct()).all()
-        paths = key_paths(connection) if has_once_per(connection) else {}
+        paths = key_paths(connection)
     else:
         current = current.where(
             known.language.in_(("xquery", "xscl")) | known.delay_seconds.is_not(None) | known.query.contains(FUNCTION)

@@ -31,7 +31,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.store import tables
 from sardonyx.store.charsets import json_parameter
 from sardonyx.store.db import engines
-from sardonyx.store.db.database import Database, has_extras
+from sardonyx.store.db.database import Database, may_read_extras
 from sardonyx.store.documents import write_letters
 from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.once_keys import forget_keys
@@ -159,8 +159,8 @@ class Backlog(NamedTuple):
     @classmethod
     def read(cls, connection: sa.Connection) -> Backlog:
         """Ask the database, in one statement. What this role may not write to the log does not count."""
-        options = connection.get_execution_options()
-        return cls._make(engines.execute(connection, _backlog(options["drains"], options["has_extras"])).fetchone())
+        statement = _backlog(connection.get_execution_options()["drains"], may_read_extras(connection))
+        return cls._make(engines.execute(connection, statement).fetchone())
 
 
 @cache
@@ -260,7 +260,7 @@ def append_columns(connection: sa.Connection, backlog: Backlog, columns: FanOutC
 def release(connection: sa.Connection, subscription_ids: Collection[str], later: Sequence[Any] = ()) -> list[Any]:
     """Log what is held for some subscriptions, and then `later`; returns both: mappings of `COLUMNS` and `endpoint`."""
     rows = []
-    if subscription_ids and has_extras(connection):
+    if subscription_ids and may_read_extras(connection):
         take = (
             f"DELETE FROM {tables.held_notification.name} WHERE subscription_id {_AMONG[connection.dialect.name]} "
             f"RETURNING {', '.join(COLUMNS)}, endpoint"
@@ -280,7 +280,7 @@ def _insert_mappings(connection: sa.Connection, rows: Sequence[Any]) -> list[Any
 
 def release_unread(connection: sa.Connection, subscription_ids: Collection[str]) -> None:
     """As `release`, within the database: the results of a long delay may not fit into memory."""
-    if not (subscription_ids and has_extras(connection)):
+    if not (subscription_ids and may_read_extras(connection)):
         return
     dialect, columns = connection.dialect.name, f"{', '.join(COLUMNS)}, endpoint"
     held = f"FROM {tables.held_notification.name} WHERE subscription_id {_AMONG[dialect]}"
@@ -462,7 +462,7 @@ def recipients_of(connection: sa.Connection, documents: Sequence[int], *, with_h
         # Batches first: PostgreSQL may flush one between the statements.
         for number, names in connection.execute(_QUEUED_FOR, asked):
             later[number] += json.loads(names)
-        for number, name in connection.execute(_HELD_FOR, asked) if with_held and has_extras(connection) else ():
+        for number, name in connection.execute(_HELD_FOR, asked) if with_held and may_read_extras(connection) else ():
             later[number].append(name)
         written = engines.execute(connection, _WRITTEN_FOR[connection.dialect.name], json.dumps(asked["numbers"]))
         # Sorted here, or the database might read the whole log in its order.

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 import sqlalchemy as sa
 
 from sardonyx.store import tables
-from sardonyx.store.db.database import has_once_per
 
 __all__ = ["digest_of", "forget_keys", "rule_tag"]
 
@@ -26,8 +25,6 @@ def rule_tag(subscription_number: int, once_per: str, area: str | None) -> int:
 
 def forget_keys(connection: sa.Connection, pairs: Iterable[tuple[int | None, str]]) -> None:
     """Delete the keys that documents, by number, have left for subscriptions. It scans the keys for each rule."""
-    if not has_once_per(connection):
-        return
     documents = defaultdict[str, set[int | None]](set)
     for number, subscription_id in pairs:
         documents[subscription_id].add(number)

@@ -76,8 +76,7 @@ def save(
     with store.writing() as connection:
         if values:
             connection.execute(_UPDATE, key | values)
-        # An earlier release may have stored a long item as it is.
-        names = {name for item in (*removed, *marks) for name in (item, _item_row(key, item)["item"])}
+        names = {_item_row(key, item)["item"] for item in (*removed, *marks)}
         if outdated := [{**key, "outdated": name} for name in sorted(names)]:
             connection.execute(_DELETE_ITEM, outdated)
         if marks:

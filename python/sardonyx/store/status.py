@@ -1,6 +1,6 @@
 """The status of a subscription: its display name, its pause and its reader links. Replacing it keeps all three.
 
-A pause is a suspension with the reason `PAUSED`, so whatever follows the store honours it, also in an earlier release.
+A pause is a suspension with the reason `PAUSED`, so whatever follows the store honours it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,18 @@ from sardonyx.errors import InvalidFieldError, SardonyxError
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
-__all__ = ["IS_PAUSED", "IS_SUSPENDED", "PAUSED", "STATUS", "Status", "invalid_names", "rename", "set_links", "write"]
+__all__ = [
+    "IS_IN_FORCE",
+    "IS_PAUSED",
+    "IS_SUSPENDED",
+    "PAUSED",
+    "STATUS",
+    "Status",
+    "invalid_names",
+    "rename",
+    "set_links",
+    "write",
+]
 
 _subscription = tables.subscription.c
 _LONGEST = 200
@@ -31,6 +42,8 @@ PAUSED = "a user paused it"
 IS_PAUSED = _subscription.suspended_at.is_not(None) & (_subscription.suspended_reason == PAUSED)
 IS_SUSPENDED = _subscription.suspended_at.is_not(None) & _subscription.suspended_reason.is_distinct_from(PAUSED)
 """Whether the service has suspended a subscription."""
+IS_IN_FORCE = _subscription.suspended_at.is_(None) & _subscription.is_isolated.is_(None)
+"""Whether a subscription belongs into the shared index: it is neither suspended nor isolated."""
 STATUS = pa.schema({"display_name": pa.string(), "paused": pa.bool_(), "reader_links": pa.bool_()})
 """The columns of an import. A `Status` gives the first two for all rows."""
 

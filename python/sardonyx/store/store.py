@@ -28,7 +28,7 @@ from sardonyx.store.changes import Changes, first_with, load, read_changes
 from sardonyx.store.charsets import charset_of
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import Database, has_details, has_once_per, may_drain, version_of
+from sardonyx.store.db.database import Database, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, PublishTransaction
@@ -60,6 +60,10 @@ class Store(Database):
     `url` is a file, or a URL such as `postgresql://user@host/database`; without one the store is a temporary file that
     `close` removes. Opening it creates and migrates the tables. Its methods are thread-safe, and several processes may
     share a store.
+
+    If the store of an earlier release cannot be migrated, `SettingsError` names the cause and the remedy. If it is a
+    read-only SQLite file, a private copy in the temporary folder is migrated instead, and `close` removes that copy.
+    Writing then fails, and later changes of the file are not seen.
 
     `schema` is the PostgreSQL schema for everything that Sardonyx creates; it is created if need be. Without it the
     search path decides. `precheck` is called with the database's catalog before anything is written, and may raise.
@@ -242,8 +246,7 @@ class Store(Database):
         return PublishReport(tuple(notifications), tuple(letters), len(given), repetitions)
 
     def _warn_of_options(self, connection: sa.Connection) -> None:
-        options = {"area": "areas", "once_per": "once_per"} if has_once_per(connection) else {"area": "areas"}
-        for option, shown in options.items():
+        for option, shown in (("area", "areas"), ("once_per", "once_per")):
             if name := first_with(connection, option, self._caught_up):
                 logging.getLogger("sardonyx").warning(
                     "only the service applies %s: `Store.publish` notifies subscriptions such as %r by their query "
@@ -308,16 +311,20 @@ class Store(Database):
             columns.subscription_id,
             columns.result,
             columns.notification_id,
+            columns.details,
         )
         asked = sa.select(columns.number, *fields).where(columns.number > after).order_by(columns.number).limit(limit)
         with self.reading() as connection:
-            rows = connection.execute(asked.add_columns(columns.details) if has_details(connection) else asked).all()
+            rows = connection.execute(asked).all()
             found = as_notifications(connection, self.notification_ids, rows)
         return [(row.number, each) for row, each in zip(rows, found, strict=True)]
 
 
 class WritableStore(Store):
-    """A store that never connects to a replica, whose outdated rows the service would take for lost commits."""
+    """A store that never connects to a replica, whose outdated rows the service would take for lost commits.
+
+    Nor does it take a temporary copy in place of a read-only SQLite file.
+    """
 
     _purpose = "writing"
 

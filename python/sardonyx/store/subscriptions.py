@@ -29,15 +29,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, status, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import (
-    Database,
-    has_former_areas,
-    has_once_per,
-    has_stops,
-    has_tenants,
-    is_in_force,
-    may_rebuild,
-)
+from sardonyx.store.db.database import Database, may_rebuild
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.joins import chained_pauses, join_rebuilds
 from sardonyx.store.joins.orphans import Orphans
@@ -46,7 +38,7 @@ from sardonyx.store.reference_data import admission
 from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.refusals import careful_mode
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
-from sardonyx.store.status import IS_PAUSED, STATUS, Status
+from sardonyx.store.status import IS_IN_FORCE, IS_PAUSED, STATUS, Status
 from sardonyx.store.stopped_matches import removal_statements
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
@@ -360,13 +352,11 @@ class Registration:
     def _unfit_for_lookups(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         return admission.refusals(table, self._options, Holdings(connection))
 
-    def _wrong_once_per(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+    def _wrong_once_per(self, _connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         """It is checked with the options that an import keeps, which must fit the row's new language and prefixes."""
         table = self._effective(table)
         is_given = pc.or_(*(pc.is_valid(table[name]) for name in _ONCE_PER))
         numbers = pc.indices_nonzero(is_given.combine_chunks())
-        if len(numbers) and not has_once_per(connection):
-            raise SettingsError("once_per needs an upgraded store; open it once as the owner of its tables")
         rows = table.select([*_ONCE_PER, "language", "namespaces", "ignore_namespaces"]).take(numbers).to_pylist()
         for number, row in zip(numbers.to_pylist(), rows, strict=True):
             try:
@@ -413,9 +403,8 @@ class Registration:
                     for name in cleared.get(subscription_id, ()):
                         self._cleared[name] += 1
                         self._first_cleared.setdefault(name, shown(subscription_id))
-            if has_tenants(connection):
-                paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
-                self._paused += (shown(name) for name in connection.scalars(paused) if name not in paused_on_request)
+            paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
+            self._paused += (shown(name) for name in connection.scalars(paused) if name not in paused_on_request)
             self._orphaned += orphans.settle()
             if self._policy.before_commit is not None:
                 self._policy.before_commit(connection)
@@ -467,7 +456,7 @@ class Registration:
         if rows := [row for row in rows if prefixes[row] not in tenants]:
             index = self._policy.judge()
             joins = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl")
-            joins = joins.where(is_in_force(connection)).order_by(_subscription.version)
+            joins = joins.where(IS_IN_FORCE).order_by(_subscription.version)
             for stored in as_tables(connection, joins, tabular.SCHEMA):
                 index.register(stored, stored=True)
             # A row that replaces a join by a filter may break a cycle.
@@ -503,9 +492,8 @@ def unregister(database: Database, names: Sequence[str]) -> list[str]:
         connection.execute(sa.insert(gone).from_select(["version", "subscription", "subscription_id"], found))
         removed = sa.select(gone.c.subscription).where(gone.c.version == version)
         keep_delayed(connection, version, known.number.in_(removed))
-        if has_stops(connection):
-            for statement in removal_statements(f"SELECT subscription FROM unregistered WHERE version = {version}"):
-                connection.exec_driver_sql(statement)
+        for statement in removal_statements(f"SELECT subscription FROM unregistered WHERE version = {version}"):
+            connection.exec_driver_sql(statement)
         connection.execute(sa.delete(tables.subscription).where(known.number.in_(removed)))
         ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
         absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))
@@ -540,7 +528,7 @@ def _delayed_joins(_connection: sa.Connection, table: pa.Table) -> Iterator[tupl
 
 def _chained_pauses(connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
     numbers = pc.indices_nonzero(pc.equal(table["language"], "xscl").combine_chunks())
-    if len(numbers) and has_tenants(connection):
+    if len(numbers):
         joins = table.select([*FIELDS, "paused"]).take(numbers).to_pylist()
         yield from ((numbers[at].as_py(), error) for at, error in chained_pauses.refusals(connection, joins))
 
@@ -627,8 +615,6 @@ def _upsert(
     keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
     # What was known of the former subscription of an id does not hold for the new one.
     known = tables.subscription.c
-    if not has_once_per(connection):
-        options = {name: value for name, value in options.items() if name not in _ONCE_PER}
     forgotten = ("first_matched_at", "last_matched_at", "silence_told_at")
     given = {"version": version, **options, "match_count": 0, **dict.fromkeys(forgotten)}
     values: dict[str, Any] = {
@@ -648,15 +634,14 @@ def _upsert(
     continues = sa.and_(
         known.language == "xscl",
         *(known[name].is_not_distinct_from(statement.excluded[name]) for name in FIELDS),
+        known.suspended_at.is_(None),
     )
-    if can_isolate := has_tenants(connection):
-        replacing["is_isolated"] = None
-        replacing |= {name: sa.case((IS_PAUSED, known[name])) for name in ("suspended_at", "suspended_reason")}
-        continues &= known.suspended_at.is_(None)
+    replacing["is_isolated"] = None
+    replacing |= {name: sa.case((IS_PAUSED, known[name])) for name in ("suspended_at", "suspended_reason")}
     for name in ("changed_at", "match_count", *forgotten):
         replacing[name] = sa.case((continues, known[name]), else_=statement.excluded[name])
     connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
-    if can_isolate and pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
+    if pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
         _isolate(connection, version)
     join_rebuilds.request(connection, replayed, are_new=True)
     connection.execute(sa.delete(incoming))
@@ -674,9 +659,8 @@ def _reword_joins(
         known.subscription_id.in_(sa.select(incoming.c.subscription_id)),  # or SQLite may scan all subscriptions
         known.language == "xscl",
         is_edited,
+        known.suspended_at.is_(None),
     )
-    if has_tenants(connection):
-        edited = edited.where(known.suspended_at.is_(None))
     if not (rows := [row._asdict() for row in connection.execute(edited)]):
         return []
 
@@ -706,10 +690,8 @@ def _isolate(connection: sa.Connection, version: int) -> None:
 def keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:
     """Keep subscriptions that are about to change for the documents that wait for them."""
     known = tables.subscription.c
-    columns = [*FIELDS, "delay_seconds", "version", "endpoint"]
-    columns += ["area", "size_bytes"] if has_former_areas(connection) else []
-    columns += _ONCE_PER if has_once_per(connection) else ()
+    columns = [*FIELDS, "delay_seconds", "version", "endpoint", "area", "size_bytes", *_ONCE_PER]
     rows = sa.select(*(known[name] for name in columns), sa.literal(version, sa.BigInteger)).where(
-        known.delay_seconds.is_not(None), is_in_force(connection), changing
+        known.delay_seconds.is_not(None), IS_IN_FORCE, changing
     )
     connection.execute(sa.insert(tables.former_subscription).from_select([*columns, "until_version"], rows))

@@ -93,7 +93,7 @@ class Holdings:
             yield from (row._mapping for row in self._rows(asked.where(some)))
 
     def unmeasured(self, prefix: str) -> set[str]:
-        """A tenant's subscriptions that have no size, since an earlier release or a `Store` has registered them."""
+        """A tenant's subscriptions that have no size, since a `Store` or a statement in SQL has registered them."""
         key = _subscription.subscription_id
         asked = sa.select(key).where(is_prefixed(key, prefix), _subscription.size_bytes.is_(None))
         return {name for (name,) in self._rows(asked)}

@@ -24,12 +24,15 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables, load
 from sardonyx.store.contents import Allowance, as_notifications, share_results
-from sardonyx.store.db.database import Database, has_extras, has_former_areas, is_in_force, may_drain, version_of
+from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.database import Database, may_drain, may_read_extras, version_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
+from sardonyx.store.migrations.installed_functions import check_installed_functions
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, accepted_rows, flush, release, release_unread
 from sardonyx.store.once import KeysOf, Ledger
 from sardonyx.store.refusals import around_refusals
+from sardonyx.store.status import IS_IN_FORCE
 from sardonyx.store.unstorable import storable_rows
 from sardonyx.subscriptions.tabular import SCHEMA
 
@@ -117,6 +120,8 @@ def match_waiting(
     force for a document. An `allowance` decides what is written for each owner; the report then has only the number
     of documents. `keys_of` reads the keys of `once_per`, which has no effect otherwise.
 
+    Raises `SettingsError`, and leaves the documents waiting, if in-database matching must be installed again.
+
     >>> from sardonyx.store import Store
     >>> with Store() as store:
     ...     _ = store.register_many([("big", "/order[@total > 100]")], delay=timedelta(microseconds=1))
@@ -181,7 +186,7 @@ def catch_up(
 
 def _due_delays(connection: sa.Connection) -> set[float]:
     due = sa.select(_held.delay_seconds).where(_is_due(connection, _held.due_at)).distinct()
-    return set(connection.scalars(due)) if has_extras(connection) else set()
+    return set(connection.scalars(due)) if may_read_extras(connection) else set()
 
 
 def _is_due(connection: sa.Connection, due_at: sa.ColumnElement[datetime]) -> sa.ColumnElement[bool]:
@@ -205,9 +210,8 @@ def _subscriptions(
     never = sa.literal(_NEVER, sa.BigInteger)
     names, no_area = _DELAYED.names[:-1], sa.cast(sa.null(), sa.Text)
     current = sa.select(*(known.get(name, never) for name in names), known.area if with_areas else no_area)
-    current = current.where(known.delay_seconds.is_not(None), is_in_force(connection))
-    earlier = sa.select(*(former[name] for name in names), former.area if has_former_areas(connection) else no_area)
-    earlier = earlier.where(former.until_version > since)
+    current = current.where(known.delay_seconds.is_not(None), IS_IN_FORCE)
+    earlier = sa.select(*(former[name] for name in names), former.area).where(former.until_version > since)
     asked = earlier.where(_is_immediate_now()) if only_overtaken else sa.union_all(current, earlier)
     broker, delayed = QuietBroker(settings), list[_Delayed]()
     for table in as_tables(connection, asked, _DELAYED):
@@ -243,6 +247,8 @@ class _Round:
         with store.reading() as connection:
             sizes = sa.select(_document.number, sa.func.length(_document.payload)).join(tables.waiting_document)
             waiting = connection.execute(sizes.order_by(_waiting.document)).all()
+            if waiting and not only_overtaken:
+                check_installed_functions(Catalog.of(connection, store.namespace))
             since = connection.scalar(sa.select(sa.func.min(_waiting.first_version)))
             self._broker, self._delayed = (
                 _subscriptions(connection, since or 0, settings, only_overtaken, with_areas=select is None)
@@ -289,7 +295,7 @@ class _Round:
             due = self._due | _due_delays(connection)
             kinds = (_held.subscription_id, _held.endpoint, _held.delay_seconds)
             held = sa.select(*kinds, sa.func.count()).group_by(*kinds)
-            rows = connection.execute(held).all() if has_extras(connection) else []
+            rows = connection.execute(held).all() if may_read_extras(connection) else []
         for names in _together(sorted((end or "", name, count) for name, end, delay, count in rows if delay in due)):
             around_refusals(partial(self._release, names))
 
@@ -326,7 +332,7 @@ class _Round:
                         refused += _refuse_areas(row, new)
                     selected.append((row, document, new))
             found = self._all_rows(connection, selected, refused)
-            can_hold = not self._only_overtaken and _can_hold(connection)
+            can_hold = not self._only_overtaken and may_read_extras(connection)
             # Those of an endpoint wait for `release_due`, so that no crash leaves a part of its digest in the log.
             early = (row for row in found if row["delay_seconds"] in self._due and row["endpoint"] is None)
             due = {row["subscription_id"] for row in (early if can_hold else found)}
@@ -472,16 +478,6 @@ def _together(held: Iterable[tuple[str, str, int]]) -> Iterator[set[str]]:
         total, last = total + count, endpoint
     if names:
         yield names
-
-
-def _can_hold(connection: sa.Connection) -> bool:
-    """False also beside the SQL function `match_waiting` of an earlier release, which would never log what is held."""
-    if connection.dialect.name == "postgresql":
-        own = "SELECT pg_get_functiondef(to_regprocedure(quote_ident(current_schema()) || '.match_waiting()'))"
-        source = connection.exec_driver_sql(own).scalar() or ""
-        if tables.waiting_document.name in source and tables.held_notification.name not in source:
-            return False
-    return has_extras(connection)
 
 
 def _take(connection: sa.Connection, numbers: Sequence[int]) -> set[int]:

@@ -157,16 +157,17 @@ def test_a_jdbc_url_is_refused_without_its_password(url):
     assert "s3cret" not in str(refused.value)
 
 
-def test_the_store_of_an_earlier_release_is_followed_without_a_migration(repository, tmp_path):
+def test_the_store_of_an_earlier_release_is_followed_once_its_owner_has_migrated_it(repository, tmp_path):
     file, fixture = tmp_path / "store.db", repository / "tests/releases/fixtures/f61aa92/profiles/sardonyx.db.xz"
     file.write_bytes(lzma.decompress(fixture.read_bytes()))
     with closing(sqlite3.connect(file)) as owner:
         before = list(owner.iterdump())
         followed = FollowedSubscriptions(f"sqlite:///{file}", tmp_path / "index", Limits())
-        count = followed.refresh()[0].generation.subscriptions
+        with pytest.raises(SettingsError, match="is of an earlier release"):
+            followed.refresh()
         assert list(owner.iterdump()) == before
     with Store(file) as upgraded:
-        assert count == len(upgraded) > 0
+        assert followed.refresh()[0].generation.subscriptions == len(upgraded) > 0
         upgraded.register_many([("new", "/a")])
         assert "new" in matched(followed)
         with upgraded.writing() as connection:

@@ -448,8 +448,7 @@ BEGIN
     LEFT JOIN LATERAL (
         SELECT 'unsupported' AS kind, 'only the service can compare areas; publish the document there' AS message
         WHERE CASE WHEN m.number > 0 THEN (SELECT k.area FROM subscription AS k WHERE k.number = m.number)
-            -- As JSON, because the column is missing while an upgrade of the store is postponed.
-            ELSE (SELECT to_jsonb(k) ->> 'area' FROM former_subscription AS k WHERE k.number = -m.number)
+            ELSE (SELECT k.area FROM former_subscription AS k WHERE k.number = -m.number)
         END IS NOT NULL OFFSET 0
     ) AS a ON true;
 EXCEPTION

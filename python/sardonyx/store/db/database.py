@@ -18,13 +18,15 @@ from sardonyx._core import query_summary
 from sardonyx.model import DeadLetter, GivenId, checked_id
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import tables
-from sardonyx.store.db import engines, wal
+from sardonyx.store.db import engines, read_only, wal
 from sardonyx.store.db.catalog import Catalog, executor
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.kept_writer import KeptWriter
 from sardonyx.store.db.namespace import literal
-from sardonyx.store.db.schema import is_own_file, locate, migrate
+from sardonyx.store.db.schema import explaining_refusals, has_store, is_current, is_own_file, locate, migrate
 from sardonyx.store.db.sessions import Purpose
+from sardonyx.store.db.upgrade_copy import without_copies
+from sardonyx.system.locations import redacted
 
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
@@ -69,38 +71,60 @@ class Database:
         notification_ids: IdRule | None = None,
     ) -> None:
         self.notification_ids = NotificationIds(notification_ids)
-        self._folder = None
-        if url is None:
-            self._folder = tempfile.TemporaryDirectory(prefix="sardonyx-store-")
-            url = Path(self._folder.name, "store.db")
-        self.engine = engines.create(os.fspath(url), purpose=self._purpose)
+        self._folder: tempfile.TemporaryDirectory[str] | None = None
+        self._kept_writer: KeptWriter | None = None
+        self.engine = engines.create(os.fspath(self._temporary_file() if url is None else url), purpose=self._purpose)
         self._turns = Turns() if self.engine.dialect.name == "sqlite" else nullcontext()
-        self._kept_writer = KeptWriter(self.engine, self._turns) if self.engine.dialect.name == "sqlite" else None
         try:
-            self.namespace = locate(self.engine, schema)
-            engines.confine(self.engine, self.namespace)
-            if precheck is not None:
-                with self.reading() as connection:
-                    precheck(Catalog.of(connection, self.namespace))
-            self._migrate()
+            # A copy cannot be written, and would not show a follower the later changes.
+            if self._purpose == "either" and read_only.needs_copy(self.engine.url):
+                self._open_copy(schema, precheck)
+            else:
+                self._open(schema, precheck)
         except BaseException:
             self.close()
             raise
 
+    def _temporary_file(self) -> Path:
+        """A path in a folder that only this user can read, and that `close` removes."""
+        self._folder = tempfile.TemporaryDirectory(prefix="sardonyx-store-")
+        return Path(self._folder.name, "store.db")
+
+    def _open_copy(self, schema: str | None, precheck: Callable[[Catalog], object] | None) -> None:
+        copy = read_only.ReadOnlyCopy(self.engine.url, path := self._temporary_file())
+        self.engine = engines.create(os.fspath(path))
+        with without_copies():
+            self._open(schema, precheck)
+        copy.seal(self.engine)
+
+    def _open(self, schema: str | None, precheck: Callable[[Catalog], object] | None) -> None:
+        self.namespace = locate(self.engine, schema)
+        engines.confine(self.engine, self.namespace)
+        if precheck is not None:
+            with self.reading() as connection:
+                precheck(Catalog.of(connection, self.namespace))
+        self._migrate()
+        with self.reading() as connection:
+            self.engine.update_execution_options(
+                may_read_extras=all(_may(connection, table, "SELECT") for table in _EXTRAS),
+                may_rebuild=all(_may(connection, table, *needed) for table, needed in _TO_REBUILD),
+                drains=frozenset(table.name for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)),
+            )
+        if self.engine.dialect.name == "sqlite":
+            self._kept_writer = KeptWriter(self.engine, self._turns)
+
     def _migrate(self) -> None:
-        with self.writing() as connection:
+        with self.reading() as connection:
+            catalog = Catalog.of(connection, self.namespace)
+            is_outdated = has_store(catalog) and not is_current(catalog)
+        refusals = explaining_refusals(redacted(str(self.engine.url))) if is_outdated else nullcontext()
+        with refusals, self.writing() as connection:
             if connection.dialect.name == "postgresql":
                 # Whatever the default is: after waiting for another process, its tables must be visible.
                 connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
-            is_upgraded = migrate(connection, self.namespace)
-            self.engine.update_execution_options(
-                has_extras=is_upgraded and all(_may(connection, table, "SELECT") for table in _EXTRAS),
-                has_tenants=is_upgraded,
-                may_rebuild=is_upgraded and all(_may(connection, table, *needed) for table, needed in _TO_REBUILD),
-                drains=frozenset(table.name for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)),
-            )
+            migrate(connection, self.namespace)
             is_ours = is_own_file(Catalog.of(connection, self.namespace))
-        if is_ours:
+        if is_ours and not read_only.is_read_only(self.engine.url):
             engines.enable_wal(self.engine)
 
     def __enter__(self) -> Self:
@@ -207,56 +231,20 @@ def version_of(connection: sa.Connection) -> int:
     return int(connection.scalar(sa.select(tables.store.c.version)) or 0)
 
 
-def has_extras(connection: sa.Connection | sa.Engine) -> bool:
-    """Whether the tables of held notifications, shared results and derived documents exist for this role."""
-    return bool(connection.get_execution_options()["has_extras"])
-
-
-def has_tenants(connection: sa.Connection) -> bool:
-    """Whether the store has the columns of suspension and isolation. One of a release is usable without an upgrade."""
-    known: bool | None = connection.get_execution_options().get("has_tenants")
-    return known or _has_column(connection, "subscription", "suspended_at")
-
-
-def has_former_areas(connection: sa.Connection) -> bool:
-    """Whether former subscriptions keep their areas. A store of a release is usable without an upgrade."""
-    return _has_column(connection, "former_subscription", "area")
-
-
-def has_details(connection: sa.Connection) -> bool:
-    """Whether notifications have the column `details`. A store of a release is usable without an upgrade."""
-    return connection.get_execution_options().get("has_tenants") or _has_column(connection, "notification", "details")
-
-
-def has_once_per(connection: sa.Connection) -> bool:
-    """Whether subscriptions have the columns of `once_per`. A store of a release is usable without an upgrade."""
-    return connection.get_execution_options().get("has_tenants") or _has_column(connection, "subscription", "once_per")
-
-
-def has_stops(connection: sa.Connection) -> bool:
-    """Whether the table of readers' stops exists. A store of a release is usable without an upgrade."""
-    return connection.get_execution_options().get("has_tenants") or sa.inspect(connection).has_table(tables.stop.name)
+def may_read_extras(connection: sa.Connection | sa.Engine) -> bool:
+    """Whether this role can read the tables of held notifications, shared results and derived documents."""
+    return bool(connection.get_execution_options()["may_read_extras"])
 
 
 def may_rebuild(connection: sa.Connection) -> bool:
     """Whether this role can ask the service to rebuild an edited join. One that cannot still registers joins."""
-    return bool(connection.get_execution_options().get("may_rebuild"))
-
-
-def _has_column(connection: sa.Connection, table: str, column: str) -> bool:
-    return column in connection.exec_driver_sql(f"SELECT * FROM {table} LIMIT 0").keys()  # noqa: SIM118
-
-
-def is_in_force(connection: sa.Connection) -> sa.ColumnElement[bool]:
-    """Whether a subscription belongs into the shared index: it is neither suspended nor isolated."""
-    known = tables.subscription.c
-    return known.suspended_at.is_(None) & known.is_isolated.is_(None) if has_tenants(connection) else sa.true()
+    return bool(connection.get_execution_options()["may_rebuild"])
 
 
 def may_drain(connection: sa.Connection, queue: sa.Table) -> bool:
     """Whether this role can log what waits in a table. One that may only read and insert still publishes."""
-    exists = queue not in _EXTRAS or has_extras(connection)
-    return exists and queue.name in connection.get_execution_options()["drains"]
+    is_readable = queue not in _EXTRAS or may_read_extras(connection)
+    return is_readable and queue.name in connection.get_execution_options()["drains"]
 
 
 def _may(connection: sa.Connection, table: sa.Table, *privileges: str) -> bool:

@@ -6,7 +6,7 @@ import logging
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -14,13 +14,25 @@ import sqlalchemy as sa
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.store import tables
 from sardonyx.store.charsets import charset_of
-from sardonyx.store.db.catalog import Catalog, Component, executor
+from sardonyx.store.db.catalog import Catalog, executor
 from sardonyx.store.db.components import STORE, VERSION_TABLE
+from sardonyx.store.db.failures import code_of
 from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, identifier, literal
 from sardonyx.store.db.upgrade_copy import keeping_copy
+from sardonyx.store.migrations.shared_version import SHARED_TABLE, revisions_in, shared_revision, take_over_version
 from sardonyx.system.logs import LIFECYCLE
 
-__all__ = ["check_not_newer", "has_store", "is_own_file", "locate", "migrate", "schemas_with_stores"]
+__all__ = [
+    "HOW_TO_UPGRADE",
+    "check_not_newer",
+    "explaining_refusals",
+    "has_store",
+    "is_current",
+    "is_own_file",
+    "locate",
+    "migrate",
+    "schemas_with_stores",
+]
 
 _MIGRATIONS = Path(__file__).parents[1] / "migrations"
 _SIGNATURE = {
@@ -29,19 +41,25 @@ _SIGNATURE = {
     "unregistered": ("version", "subscription", "subscription_id"),
 }
 """Tables and columns that a store of any version has."""
-_SHARED_TABLE = "alembic_version"
-_LAST_SHARED_REVISION = "0005"
-"""Up to this revision a store may have its version in Alembic's default table."""
-_OLDEST_USABLE = "0005"
-"""From this revision on `Store` works without an upgrade; the service does not."""
-_POSTPONED = ("42501", "25006", "55P03", "SQLITE_READONLY")
-"""Error codes: insufficient privilege, read-only transaction, lock not available, read-only file."""
 _LOCK_CONFLICTS = ("55P03", "40P01")
 """Error codes: lock not available, deadlock."""
 _LOCK_TIMEOUT = "200ms"
 """Well below the default `deadlock_timeout`, so that the upgrade yields before another transaction is aborted."""
 _ATTEMPTS = 20
 _PAUSE_SECONDS = 0.8
+
+HOW_TO_UPGRADE = "start this release's service on it, or open it once with `sardonyx.store.Store`"
+_REFUSALS = {
+    ("42501",): ("this role lacks a privilege", f"as the owner of its tables, {HOW_TO_UPGRADE}"),
+    ("25006",): ("the connection is read-only", f"on the primary, with a role that may write, {HOW_TO_UPGRADE}"),
+    _LOCK_CONFLICTS: (
+        "its tables stay locked",
+        "end the transactions that use them, which pg_stat_activity lists, and try again",
+    ),
+    ("SQLITE_BUSY",): ("another process locks its file", "stop that process, and try again"),
+    ("SQLITE_READONLY",): ("its file or folder is read-only", "make both writable, or use a copy of the store"),
+}
+"""By the beginnings of error codes, why an upgrade fails, and the remedy."""
 
 _log = logging.getLogger("sardonyx")
 _lifecycle = logging.getLogger(LIFECYCLE)
@@ -59,7 +77,7 @@ def is_own_file(catalog: Catalog) -> bool:
     if catalog.dialect != "sqlite" or not has_store(catalog):
         return False
     # A store without a version table of its own began with Alembic's.
-    first = ["store"] if catalog.find([VERSION_TABLE]) else [_SHARED_TABLE, "store"]
+    first = ["store"] if catalog.find([VERSION_TABLE]) else [SHARED_TABLE, "store"]
     found = catalog.execute(f"SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY rowid LIMIT {len(first)}")
     return [name for (name,) in found] == first
 
@@ -93,14 +111,12 @@ def locate(engine: sa.Engine, schema: str | None) -> Namespace:
         return next((each for each in candidates if has_store(Catalog.of(connection, each))), candidates[0])
 
 
-def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bool:
+def migrate(connection: sa.Connection, namespace: Namespace) -> None:
     """Create the tables, or upgrade those of an earlier release; a current store is only read.
 
-    Returns False if this role may not upgrade the store or its tables stay locked, but `Store` can work on it as it is.
     Raises `SettingsError`, before writing, if one of their names is in use or the store is of a later release.
     A SQLite store is copied before its upgrade, and that error is also raised if the copy fails.
     """
-    namespace = namespace or locate(connection.engine, None)
     catalog = Catalog.of(connection, namespace)
     is_postgresql = catalog.dialect == "postgresql"
     if is_postgresql:
@@ -117,57 +133,47 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
         exists = f"SELECT 1 FROM pg_namespace WHERE nspname = {literal(namespace.schema)}"
         if is_postgresql and not catalog.execute(exists):
             catalog.execute(f"CREATE SCHEMA {identifier(namespace.schema)}")
-        revision = None
-    elif revisions := _revisions(catalog, VERSION_TABLE):
-        check_not_newer(catalog)
-        revision = revisions[0]
+        _upgrade(connection, namespace.schema if is_postgresql else None, None)
+        return
+    check_not_newer(catalog)
+    if is_current(catalog):
+        return
+    revision, *_ = revisions_in(catalog, VERSION_TABLE) or [shared_revision(catalog, _known_revisions())]
+    if is_postgresql:
+        _upgrade_in_attempts(connection, catalog, revision)
     else:
-        revision = _shared_revision(catalog)
-    if revision == _known_revisions()[-1] and _revisions(catalog, VERSION_TABLE):
-        return True
-    with nullcontext() if is_postgresql or revision is None else keeping_copy(catalog, revision, is_own_file(catalog)):
-        return _bring_up_to_date(connection, catalog, revision)
-
-
-def _bring_up_to_date(connection: sa.Connection, catalog: Catalog, revision: str | None) -> bool:
-    known, namespace, is_postgresql = _known_revisions(), catalog.namespace, catalog.dialect == "postgresql"
-    if revision is not None and not _revisions(catalog, VERSION_TABLE):
-        _take_over_version(connection, catalog, revision)
-    if revision != known[-1] and (revision is None or _revisions(catalog, VERSION_TABLE)):
-        with _if_permitted(connection, revision):
-            if is_postgresql and revision is not None:
-                _upgrade_in_attempts(connection, catalog, revision)
-            else:
-                _upgrade(connection, namespace.schema if is_postgresql else None, revision)
-            revision = known[-1]
-    return revision == known[-1]
+        with keeping_copy(catalog, revision, is_own_file(catalog)):
+            _upgrade_existing(connection, catalog, None, revision)
 
 
 def is_current(catalog: Catalog) -> bool:
     """Whether there is a store that needs no upgrade. Only reads."""
-    return has_store(catalog) and _revisions(catalog, VERSION_TABLE) == _known_revisions()[-1:]
+    return has_store(catalog) and revisions_in(catalog, VERSION_TABLE) == _known_revisions()[-1:]
 
 
 def check_not_newer(catalog: Catalog) -> None:
     """Raise `SettingsError` for the store of a later release. Only reads."""
     known = _known_revisions()
-    for revision in _revisions(catalog, VERSION_TABLE):
+    for revision in revisions_in(catalog, VERSION_TABLE):
         if revision not in known:
             newer = f"the store has the version {revision}, and this program supports those up to {known[-1]}"
             raise SettingsError(f"{newer}; use the version of Sardonyx that wrote it, or a later one")
 
 
 @contextmanager
-def _if_permitted(connection: sa.Connection, revision: str | None) -> Iterator[None]:
-    """A savepoint for changes that are left to another role if this one may not make them."""
+def explaining_refusals(name: str) -> Iterator[None]:
+    """Around the transaction of an upgrade: raise `SettingsError` if the database does not permit it."""
     try:
-        with connection.begin_nested():
-            yield
+        yield
     except sa.exc.DBAPIError as error:
-        code = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "sqlite_errorname", None)
-        if code not in _POSTPONED or (revision or "") < _OLDEST_USABLE:
-            raise
-        _lifecycle.info("the upgrade is postponed, and the store keeps the schema %s: %s", revision, error.orig)
+        for codes, (cause, remedy) in _REFUSALS.items():
+            if code_of(error).startswith(codes):
+                detail = str(error.orig).partition("\n")[0]
+                raise SettingsError(
+                    f"the store {name} is of an earlier release, and cannot be upgraded because {cause} ({detail}). "
+                    f"It is unchanged; {remedy}"
+                ) from error
+        raise
 
 
 def _known_revisions() -> list[str]:
@@ -175,51 +181,10 @@ def _known_revisions() -> list[str]:
     return sorted(path.name[1:5] for path in (_MIGRATIONS / "versions").glob("v*.py"))
 
 
-def _revisions(catalog: Catalog, table: str) -> list[str]:
-    if not catalog.matching_tables({table: ["version_num"]}):
-        return []
-    return [
-        revision for (revision,) in catalog.execute(f"SELECT version_num FROM {catalog.namespace.qualified(table)}")
-    ]
-
-
-def _shared_revision(catalog: Catalog) -> str:
-    """The revision of a store that has no version table of its own."""
-    if catalog.matching_tables({"store": ["counted_subscription"]}):
-        return _LAST_SHARED_REVISION
-    recorded = _revisions(catalog, _SHARED_TABLE)
-    if len(recorded) == 1 and recorded[0] in _known_revisions():
-        return recorded[0]
-    raise SettingsError(f"neither {VERSION_TABLE} nor {_SHARED_TABLE} has the store's version; restore a backup")
-
-
-def _take_over_version(connection: sa.Connection, catalog: Catalog, revision: str) -> None:
-    """Give a store that has none its own version table.
-
-    `alembic_version` is ours only if it holds exactly the revision of the store beside it. A role that may not move it
-    leaves that to the next one that may.
-    """
-    catalog.require_unused(Component({}, [VERSION_TABLE], implicit=[f"{VERSION_TABLE}_pkc"]))
-    recorded = _revisions(catalog, _SHARED_TABLE)
-    shared, own = map(catalog.namespace.qualified, (_SHARED_TABLE, VERSION_TABLE))
-    is_ours = recorded == [revision]
-    if is_ours and catalog.dialect == "postgresql":
-        # Renaming keeps the table's privileges.
-        statements = [
-            "SET LOCAL lock_timeout = '1s'",
-            f"ALTER TABLE {shared} RENAME TO {VERSION_TABLE}",
-            f"ALTER TABLE {own} RENAME CONSTRAINT {_SHARED_TABLE}_pkc TO {VERSION_TABLE}_pkc",
-            "SET LOCAL lock_timeout = DEFAULT",
-        ]
-    else:
-        statements = [
-            f"CREATE TABLE {own} (version_num VARCHAR(32) NOT NULL CONSTRAINT {VERSION_TABLE}_pkc PRIMARY KEY)",
-            f"INSERT INTO {own} VALUES ('{revision}')",
-            *([f"DROP TABLE {shared}"] if is_ours else []),
-        ]
-    with _if_permitted(connection, revision):
-        for statement in statements:
-            catalog.execute(statement)
+def _upgrade_existing(connection: sa.Connection, catalog: Catalog, schema: str | None, revision: str) -> None:
+    if not revisions_in(catalog, VERSION_TABLE):
+        take_over_version(catalog, revision)
+    _upgrade(connection, schema, revision)
 
 
 def _upgrade_in_attempts(connection: sa.Connection, catalog: Catalog, revision: str) -> None:
@@ -228,14 +193,11 @@ def _upgrade_in_attempts(connection: sa.Connection, catalog: Catalog, revision: 
         try:
             with connection.begin_nested():  # its rollback releases the locks
                 catalog.execute(f"SET LOCAL lock_timeout = '{_LOCK_TIMEOUT}'")
-                _upgrade(connection, catalog.namespace.schema, revision)
+                _upgrade_existing(connection, catalog, catalog.namespace.schema, revision)
                 catalog.execute("SET LOCAL lock_timeout = DEFAULT")
             return
         except sa.exc.DBAPIError as error:
-            if getattr(error.orig, "sqlstate", None) not in _LOCK_CONFLICTS:
-                raise
-            if attempt == _ATTEMPTS:
-                _log.warning("the store's tables stay locked; its upgrade is postponed until it is opened again")
+            if code_of(error) not in _LOCK_CONFLICTS or attempt == _ATTEMPTS:
                 raise
             if attempt == 1:
                 _log.warning("the upgrade of the store waits for transactions on its tables; see pg_stat_activity")

@@ -16,8 +16,6 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 
-import sqlalchemy as sa
-
 from sardonyx.errors import SettingsError
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.copies import write_copy
@@ -53,9 +51,10 @@ def keeping_copy(catalog: Catalog, revision: str, is_own_file: bool) -> Iterator
     Raises `SettingsError` before the block if no copy can be made.
     """
     choice = os.environ.get(_VARIABLE)
-    if choice == "off" or not _is_enabled.get() or _is_read_only(catalog):
+    if choice == "off" or not _is_enabled.get():
         yield
         return
+    catalog.execute("UPDATE store SET version = version WHERE 0")  # a read-only store fails before it is copied
     ((file,),) = catalog.execute("SELECT CAST(file AS BLOB) FROM pragma_database_list WHERE name = 'main'")
     source = Path(os.fsdecode(file))
     folder = Path(choice) if choice else source.parent
@@ -75,17 +74,6 @@ def keeping_copy(catalog: Catalog, revision: str, is_own_file: bool) -> Iterator
     finally:
         _remove(partial)
     _log.warning("the store from before the upgrade is kept as %s; delete that file if you will not go back", target)
-
-
-def _is_read_only(catalog: Catalog) -> bool:
-    """Such a store is used without an upgrade."""
-    try:
-        catalog.execute("UPDATE store SET version = version WHERE 0")
-    except sa.exc.DBAPIError as error:
-        if getattr(error.orig, "sqlite_errorname", None) != "SQLITE_READONLY":
-            raise
-        return True
-    return False
 
 
 def _copy(source: Path, partial: Path, size: int) -> None:

@@ -83,8 +83,10 @@ def _advance_of(row: sa.Row[Any]) -> Advance:
     scope = scope if isinstance(scope, dict) else {"held": scope}
     progress = [InputProgress(*each) for each in scope["progress"]] if "progress" in scope else None
     if row.pause:
-        down, lasting, dated, read, *rest = json.loads(row.pause)  # earlier releases logged no `separate`
-        pause = Pause(list(map(tuple, down)), list(map(tuple, lasting)), dated, list(map(tuple, read)), *rest)
+        down, lasting, dated, read, follow, separate = json.loads(row.pause)
+        pause = Pause(
+            list(map(tuple, down)), list(map(tuple, lasting)), dated, list(map(tuple, read)), follow, separate
+        )
     given = (row.tenant, row.time_us, scope["held"], row.most, row.advanced_at, row.calls)
     return Advance(*given, pause, scope.get("stream_sets"), progress, scope.get("documents"))
 

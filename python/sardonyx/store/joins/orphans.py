@@ -11,7 +11,6 @@ from functools import cache, partial
 import sqlalchemy as sa
 
 from sardonyx.store import tables
-from sardonyx.store.db.database import has_tenants
 from sardonyx.store.joins.chained_pauses import Join, is_of_owner, stored_joins, stored_owner, streams_of_join
 from sardonyx.store.scope import prefix_in
 
@@ -38,7 +37,6 @@ class Orphans:
 
     def __init__(self, connection: sa.Connection) -> None:
         self._connection = connection
-        self._is_supported = has_tenants(connection)
         self._owner_of = cache(partial(stored_owner, connection))
         self._streams_of = cache(partial(streams_of_join, self._owner_of))
         self._all: set[str] | None = None
@@ -47,8 +45,6 @@ class Orphans:
 
     def note(self, ids: Sequence[str], new_joins: Sequence[str] = ()) -> None:
         """Call it before some subscriptions are replaced or removed."""
-        if not self._is_supported:
-            return
         if len(ids) > _FEW_IDS:
             if self._all is None:
                 joins = sa.select(_subscription.subscription_id).filter_by(language="xscl")

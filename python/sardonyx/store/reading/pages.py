@@ -16,7 +16,7 @@ from sardonyx.notification_ids import NotificationIds, notification_id
 from sardonyx.store import tables
 from sardonyx.store.column_types import MOMENT, is_substitute
 from sardonyx.store.contents import select_among
-from sardonyx.store.db.database import has_extras
+from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.details import Details
 from sardonyx.store.joins.included_samples import number_in
 from sardonyx.store.records import StoredNotification
@@ -195,7 +195,7 @@ def _documents(
     uploaded = others.intersection(number_in(row.document_id) for row in rows if row.details)
     for number, stream, size, inline in select_among(connection, _SAMPLES, uploaded):
         found[number] = (stream, _Content("sample", number, size, inline) if size <= payload_bytes else None)
-    if has_extras(connection):
+    if may_read_extras(connection):
         names = {row.document_id for row in rows if row.document is None}
         for name, stream, size, inline in select_among(connection, _DERIVED, names):
             found[name] = (stream or None, _Content("derived", name, size, inline))
@@ -204,7 +204,7 @@ def _documents(
 
 def _results(connection: sa.Connection, rows: Sequence[Any]) -> Iterator[_Content | None]:
     """The result of each row. Shared results are looked up for one document at a time, as far as the caller goes."""
-    candidates = {row.document for row in rows if not row.has_result} if has_extras(connection) else set()
+    candidates = {row.document for row in rows if not row.has_result} if may_read_extras(connection) else set()
     with_shared = {number for (number,) in select_among(connection, _WITH_SHARED, candidates)}
     by_document: dict[int, dict[tuple[str, str | None], _Content]] = {}
     for number, group in groupby(rows, lambda row: row.document):

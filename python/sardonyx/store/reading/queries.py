@@ -580,7 +580,7 @@ def next_stream(connection: sa.Connection, after: str | None) -> str | None:
 
 _LETTER = (
     *(column for column in tables.dead_letter.c if column.name not in ("payload", "document_id", "stream", "message")),
-    # Earlier releases stored messages of any length. SQL_ASCII counts bytes, up to four for a character.
+    # In-database matching stores messages of any length. SQL_ASCII counts bytes, up to four for a character.
     sa.func.substr(_letter.message, 1, 4 * LONGEST_MESSAGE, type_=sa.Text).label("message"),
     # A letter about a stored document has only its number.
     *(

@@ -1,7 +1,7 @@
 """Writes the index of the numbers and dates that documents state.
 
-The index follows the table `document` with a cursor. So it also covers what earlier releases, Spark and other programs
-have stored, and no publish transaction waits for it. Days are ordinals, as in `date.toordinal`.
+The index follows the table `document` with a cursor. So it also covers what Spark and other programs have stored,
+and no publish transaction waits for it. Days are ordinals, as in `date.toordinal`.
 """
 
 from __future__ import annotations

@@ -34,9 +34,8 @@ class Key:
 
     @property
     def is_session(self) -> bool:
-        """Whether it is a browser session. Those of earlier releases have no `parent`."""
-        is_earlier = self.name == SESSION_NAME and self.tenant is None and self.expires_at is not None
-        return self.parent is not None or is_earlier
+        """Whether it is a browser session."""
+        return self.parent is not None
 
     @property
     def is_counted(self) -> bool:

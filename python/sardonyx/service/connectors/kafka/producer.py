@@ -26,7 +26,7 @@ _SEARCH_SECONDS = 60.0
 _MOST_REPORTS = 1000
 _UNREPORTED = (
     "a prefilter that reports no progress writes its topic, so deadlines do not wait for that prefilter, and absences "
-    "may be false; give the prefilter a checkpoint, and release 0.4 or later"
+    "may be false; give the prefilter a checkpoint"
 )
 
 

@@ -14,9 +14,10 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import has_extras
+from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.db.schema import has_store, is_own_file, schemas_with_stores
 from sardonyx.store.horizon import check_sequence
+from sardonyx.store.migrations.installed_functions import check_installed_functions
 from sardonyx.store.reading import search
 from sardonyx.store.service.maintenance.backup import has_subscriptions
 from sardonyx.store.store import WritableStore
@@ -43,12 +44,11 @@ def open_store(
             f"move the former store there, run `sardonyx restore {shlex.quote(str(former))} --config FILE`; to begin "
             "anew, name another data folder"
         )
-    if not has_extras(store.engine):
+    if not may_read_extras(store.engine):
         store.close()
         raise SettingsError(
-            "this role may not upgrade the store, or not read its tables sardonyx_*; open it once as the owner of its "
-            "tables, and grant this role the same privileges on those as on the others. If the upgrade was postponed, "
-            "start again when the transactions that lock the tables have ended"
+            "this role may not read the store's tables sardonyx_*; grant it the same privileges on these tables as on "
+            "the others"
         )
     store.notification_ids = ids = NotificationIds(notification_ids)
     ids.warns = ids.rule == "without_stream"
@@ -73,9 +73,9 @@ def _open(url: str, schema: str | None, is_in_data_folder: bool) -> Store:
     if is_postgresql_url(url):
         return WritableStore(url, schema=schema, precheck=_check_postgresql)
     if not is_in_data_folder:
-        return Store(url, precheck=lambda catalog: _check_sqlite(catalog, url))
+        return WritableStore(url, precheck=lambda catalog: _check_sqlite(catalog, url))
     Path(url).touch(mode=0o600)  # it holds the secrets of endpoints
-    store = Store(url, precheck=search.has_index)
+    store = WritableStore(url, precheck=search.has_index)
     engines.enable_wal(store.engine)
     return store
 
@@ -83,6 +83,7 @@ def _open(url: str, schema: str | None, is_in_data_folder: bool) -> Store:
 def _check_postgresql(catalog: Catalog) -> None:
     if has_store(catalog):
         check_sequence(catalog.namespace, catalog.execute)
+        check_installed_functions(catalog)
         return
     search.has_index(catalog)
     if others := schemas_with_stores(catalog):
