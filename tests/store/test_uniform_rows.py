@@ -75,7 +75,8 @@ def test_shared_settings_that_were_left_out_override_nothing(store, migrate, bro
 
 def test_the_role_of_a_service_suffices_for_it_and_that_of_a_reader_does_not(store_database):
     role = f"test_{uuid.uuid4().hex}"
-    url, grant = store_database.replace("postgres@", f"{role}@"), f"GRANT {{}} ON ALL TABLES IN SCHEMA public TO {role}"
+    url = store_database.replace("postgres@", f"{role}@")
+    grant = f"GRANT {{}} ON sardonyx_version, {', '.join(tables.metadata.tables)} TO {role}"
     sql(store_database, f"CREATE ROLE {role} LOGIN", grant.format("SELECT"))
     sql(store_database, "UPDATE sardonyx_version SET version_num = '0031'")
     with pytest.raises(SettingsError, match="this role lacks a privilege"):
