@@ -50,11 +50,14 @@ QUIET_CLASS = {
     f"quiet above {least}": f"/payment[amount > {least}][card->c] QUIET{{c, {hours} h}}"
     for least, hours in ((0, 3), (35, 8), (99, 8))
 }
+_TEXTS_ON_THE_RIGHT = {name: query for name, query in SINCE_0_6.items() if name != "named before"}
+"""The executors of 0.7.0 report false absences if `sx:mentions` reads one text on the left and on the right."""
 SCENARIOS = {
     "0.3.0": Scenario(QUERIES, FIELDS),
     "0.4.0": Scenario(QUERIES | SINCE_0_4, FIELDS | NESTED_FIELDS),
     "0.5.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS, FIELDS | NESTED_FIELDS),
     "0.6.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS | SINCE_0_6, FIELDS | NESTED_FIELDS, BATCHES_SINCE_0_6),
+    "0.7.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS | _TEXTS_ON_THE_RIGHT, FIELDS | NESTED_FIELDS, BATCHES_SINCE_0_6),
 }
 """By version."""
 

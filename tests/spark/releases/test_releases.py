@@ -30,7 +30,7 @@ STATE_STORE = pytest.mark.skipif(SPARK < (4, 1), reason="an older Spark cannot r
 BUCKETS = pytest.param("9a070ee/buckets", marks=STATE_STORE)
 
 
-@pytest.fixture(params=["3cc8c1a/spark", "f61aa92/spark", "9a070ee/driver", BUCKETS])
+@pytest.fixture(params=["3cc8c1a/spark", "f61aa92/spark", "9a070ee/driver", BUCKETS, "30c70b4/driver"])
 def folder(request, tmp_path):
     if (archive := FIXTURES / request.param / "run.tar.xz").exists():
         extract(archive, tmp_path)
@@ -105,6 +105,7 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
         ("be2618e", "0.4.0"),
         pytest.param("49b9b82", "0.5.0", marks=pytest.mark.soak),  # test_shared_joins.py has its formats without Spark
         ("cc5db0b", "0.6.0"),
+        ("30c70b4", "0.7.0"),
     ],
 )
 def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, release, version, joins_on):
@@ -121,7 +122,7 @@ def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_
 
 
 @pytest.mark.parametrize("name", ["read", "linked", pytest.param("once", marks=pytest.mark.soak)])
-@pytest.mark.parametrize("release", ["49b9b82", "cc5db0b"])
+@pytest.mark.parametrize("release", ["49b9b82", "cc5db0b", "30c70b4"])
 def test_read_and_linked_tables_continue_with_the_ids_of_the_release(spark, tmp_path, release, name):
     """The streams repeat only their uncommitted batch, and the batch job replaces the files of the release."""
     fixture = FIXTURES / release / "files"
