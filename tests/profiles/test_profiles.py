@@ -96,7 +96,7 @@ def test_a_folder_of_ones_own_is_a_profile(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="id 0"):
         Profile.load(other).facts("<order/>")
     (other / "profile.yaml").write_text("- title\n")
-    with pytest.raises(SettingsError, match="fields"):
+    with pytest.raises(SettingsError, match="must be a mapping"):
         Profile.load(str(other) + "/.")
 
 

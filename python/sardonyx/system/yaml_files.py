@@ -63,7 +63,8 @@ def read_mapping(path: str | os.PathLike[str], what: str = "settings") -> dict[s
         with open(path, "rb") as file:
             content = load(file)
     except (OSError, ValueError) as error:
-        raise SettingsError(f"the {what} in {os.fspath(path)} cannot be read: {error}") from None
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise SettingsError(f"the {what} in {os.fspath(path)} cannot be read: {reason}") from None
     if not isinstance(content, dict | None):
         raise SettingsError(f"the {what} in {os.fspath(path)} must be a mapping, with lines such as `name: value`")
     return {str(name): value for name, value in (content or {}).items()}

@@ -148,7 +148,7 @@ def test_retention_keeps_what_is_not_exported(tmp_path: Path, refusing_address: 
 
 
 def test_a_missing_file_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(SettingsError, match=r"site: .*nowhere.yaml: No such file"):
+    with pytest.raises(SettingsError, match=r"site: .*nowhere.yaml cannot be read: No such file"):
         make_service(tmp_path, site=tmp_path / "nowhere.yaml")
 
 

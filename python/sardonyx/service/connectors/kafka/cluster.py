@@ -52,8 +52,8 @@ def site_of(settings: ServiceSettings) -> Site | None:
 
     try:
         site = SiteSettings.read(settings.site)
-    except OSError as error:
-        raise SettingsError(f"site: {settings.site}: {error.strerror}") from None
+    except SettingsError as error:
+        raise SettingsError(f"site: {error.message}") from None
     if site.key_is_id and settings.event_streams:
         raise SettingsError(
             f"streams.{min(settings.event_streams)}.events needs `key_is_id: false` in {settings.site}, and at each "
