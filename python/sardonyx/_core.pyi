@@ -544,23 +544,34 @@ class View:
         """How many transformations there are."""
 
 @final
+class TimeZone:
+    """Offsets from UTC. Zones are equal if they always have the same offset."""
+
+    @staticmethod
+    def fixed(seconds: int) -> TimeZone:
+        """The zone that is always this far east of UTC. Raises `ValueError` from 26 hours on."""
+    @staticmethod
+    def from_tzif(content: bytes) -> TimeZone:
+        """The zone in a file of the time zone database. Raises `ValueError` if the file is damaged."""
+
+@final
 class FieldReader:
     """Reads typed fields for `Index.match_batch`.
 
     Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id. The id
-    of a struct's member is `struct.member`. By id, `notations` has the formats, the transitions of the time zone (since
-    when which offset holds, in seconds), the decimal mark, the content (`all`, `own`, `xml`, `presence` or
-    `position`), and whether the values are versions. A wrong format raises `ValueError(id, format, fault)`. `rescued`
-    has the name of the rescued column, the URIs of each prefix, and whether namespaces are ignored; the filter of that
-    column selects the nodes to ignore. `survey` is `rescued` or `exact`, with the ids of the fields whose
-    types are tentative. With it, the errors also have rows of the kinds `feature` and `detail`.
+    of a struct's member is `struct.member`. By id, `notations` has the formats, the time zone, the decimal mark, the
+    content (`all`, `own`, `xml`, `presence` or `position`), and whether the values are versions. A wrong format raises
+    `ValueError(id, format, fault)`. `rescued` has the name of the rescued column, the URIs of each prefix, and whether
+    namespaces are ignored; the filter of that column selects the nodes to ignore. `survey` is `rescued` or `exact`,
+    with the ids of the fields whose types are tentative. With it, the errors also have rows of the kinds `feature` and
+    `detail`.
     """
 
     def __new__(
         cls,
         index: Index,
         schema: Any,
-        notations: Mapping[str, tuple[Sequence[str], Sequence[tuple[int, int]] | None, str | None, str | None, bool]],
+        notations: Mapping[str, tuple[Sequence[str], TimeZone | None, str | None, str | None, bool]],
         rescued: tuple[str, Sequence[tuple[str, Sequence[str]]], bool] | None,
         survey: tuple[str, Sequence[str]] | None,
     ) -> FieldReader: ...

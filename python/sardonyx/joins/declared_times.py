@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from sardonyx import _core
 from sardonyx.errors import IndexFormatError, SettingsError
 from sardonyx.model import Namespaces
-from sardonyx.system.time_zones import transitions
+from sardonyx.system.time_zones import time_zone
 
 __all__ = [
     "ALL_STREAMS",
@@ -36,9 +36,9 @@ class DeclaredTime(NamedTuple):
     time_zone: str | None = None
 
     @property
-    def transitions(self) -> list[tuple[int, int]] | None:
-        """The offsets of the zone, as the core takes them. Raises `SettingsError` for an unknown zone."""
-        return None if self.time_zone is None else transitions(self.time_zone)
+    def zone(self) -> _core.TimeZone | None:
+        """The zone as the core takes it. Raises `SettingsError` for an unknown zone."""
+        return None if self.time_zone is None else time_zone(self.time_zone)
 
 
 def _declared_times(settings: Mapping[str, Any]) -> list[DeclaredTime]:
@@ -77,12 +77,11 @@ def streams_with_other_zones(former: Mapping[str | None, str], current: Mapping[
     ['a']
     """
 
-    def offsets(zones: Mapping[str | None, str], stream: str | None) -> list[tuple[int, int]] | None:
+    def offsets(zones: Mapping[str | None, str], stream: str | None) -> _core.TimeZone | None:
         try:
-            (_, first_offset), *changes = transitions(zones.get(stream) or zones.get(None) or "+00:00")
+            return time_zone(zones.get(stream) or zones.get(None) or "+00:00")
         except SettingsError:  # the state was saved on a host that knows other zones
             return None
-        return [(0, first_offset), *changes]
 
     streams = former.keys() | current.keys()
     if former and None not in former:  # documents of other streams had no declared time, and so no zone

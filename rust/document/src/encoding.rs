@@ -23,6 +23,8 @@ pub(crate) enum Charset {
 
 impl Charset {
     /// The encoding that an XML declaration names; `None` if it is unknown.
+    ///
+    /// The names are those of `encoding_rs`. Python's `inputs/charsets.py` recodes further charsets before parsing.
     pub(crate) fn for_label(label: &str) -> Option<Charset> {
         let lower = label.to_ascii_lowercase();
         match lower.as_str() {
@@ -75,7 +77,9 @@ pub(crate) fn detect(head: &[u8]) -> Result<Detected, DocumentError> {
         _ => match declared(head) {
             None => wide(UTF_8, 0),
             Some(label) => match Charset::for_label(label) {
-                None => Err(error(0, format!("the encoding '{label}' is not known"))),
+                None => {
+                    Err(error(0, format!("the encoding '{label}' is not supported: convert the document to UTF-8")))
+                }
                 Some(charset) if charset.is_utf_16() => {
                     Err(error(0, format!("the encoding '{label}' is declared, but the bytes are not UTF-16")))
                 }

@@ -1,6 +1,7 @@
 //! `FieldReader`, and the fields of a batch as Arrow.
 
 use crate::index::Index;
+use crate::time_zones::TimeZone;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{
     Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
@@ -16,16 +17,16 @@ use arrow_schema::{ArrowError, DataType, Schema, SchemaRef, TimeUnit};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use sardonyx_core::fields::{
-    Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Survey, Table, TimeZone,
-    Values, spellings,
+    Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Survey, Table, Values,
+    spellings,
 };
 use sardonyx_document::timestamps::DateFormat;
 use sardonyx_query::ir::alternatives::namespace;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-/// The formats of a field, the transitions of its time zone, its decimal mark, its content, and whether it is a version.
-type GivenNotation = (Vec<String>, Option<Vec<(i64, i64)>>, Option<char>, Option<String>, bool);
+/// The formats of a field, its time zone, its decimal mark, its content, and whether it is a version.
+type GivenNotation = (Vec<String>, Option<TimeZone>, Option<char>, Option<String>, bool);
 
 /// The name of the rescued column, the URIs of each prefix, and whether namespaces are ignored.
 type GivenRescued = (String, Vec<(String, Vec<String>)>, bool);
@@ -85,10 +86,7 @@ impl FieldReader {
     }
 }
 
-fn notation(
-    field: &str,
-    (formats, transitions, decimal_mark, content, is_version): GivenNotation,
-) -> PyResult<Notation> {
+fn notation(field: &str, (formats, time_zone, decimal_mark, content, is_version): GivenNotation) -> PyResult<Notation> {
     let format = |pattern: String| {
         DateFormat::new(&pattern).map_err(|fault| PyValueError::new_err((field.to_owned(), pattern, fault)))
     };
@@ -105,7 +103,7 @@ fn notation(
     Ok(Notation {
         content,
         formats,
-        time_zone: transitions.map(TimeZone::new),
+        time_zone: time_zone.map(|zone| zone.0),
         decimal_mark,
         is_version,
         is_tentative: false,

@@ -34,6 +34,7 @@ mod search;
 mod settings;
 mod splitter;
 mod texts;
+mod time_zones;
 mod transformations;
 mod trees;
 
@@ -58,6 +59,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<relational::PathSet>()?;
     module.add_class::<restructuring::Restructuring>()?;
     module.add_class::<splitter::Splitter>()?;
+    module.add_class::<time_zones::TimeZone>()?;
     module.add_class::<trees::Parser>()?;
     module.add_class::<trees::Tree>()?;
     module.add_function(wrap_pyfunction!(trees::parse_count, module)?)?;

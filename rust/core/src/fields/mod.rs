@@ -30,7 +30,6 @@ pub use columns::{Column, Values};
 pub use first_nodes::{FirstNode, FirstNodes};
 pub use notation::{Content, Notation};
 pub use rescue::Prefixes;
-pub use sardonyx_document::timestamps::TimeZone;
 pub use spelling::spellings;
 pub use survey::Survey;
 

@@ -9,6 +9,7 @@ mod numbers;
 mod tests;
 mod zones;
 
+pub use calendar::{DAYS, MONTHS};
 pub use format::DateFormat;
 pub use zones::{LocalTimeError, TimeZone};
 

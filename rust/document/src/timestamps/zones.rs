@@ -1,14 +1,11 @@
 //! Time zones, for the local times of fields and of documents.
 
 use super::SECOND;
-use std::sync::Arc;
+use jiff::civil::{self, DateTime};
+use jiff::tz::{self, AmbiguousOffset, Offset};
+use jiff::{SignedDuration, Timestamp};
 
-/// No offset from UTC is as large, in seconds.
-const DAY: i64 = 86_400;
-/// After 400 years, the calendar repeats with its weekdays.
-const CYCLE: i64 = 146_097 * DAY;
-/// The start of the year 2101. From then on, all zones follow yearly rules.
-const REGULAR_SINCE: i64 = 4_133_980_800;
+const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// Why a local time is no single instant. The message follows the quoted text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,18 +20,23 @@ pub enum LocalTimeError {
 
 /// The offsets of a time zone from UTC.
 #[derive(Clone, Debug)]
-pub struct TimeZone(Arc<[(i64, i64)]>);
+pub struct TimeZone(tz::TimeZone);
 
 impl TimeZone {
-    /// Takes each instant from which an offset holds, and that offset, in seconds and in order, through the year 2501.
-    /// The first offset also holds before its instant.
-    pub fn new(transitions: Vec<(i64, i64)>) -> TimeZone {
-        TimeZone(transitions.into())
+    /// The zone that is always this many seconds east of UTC.
+    ///
+    /// # Errors
+    /// If that is 26 hours or more.
+    pub fn fixed(seconds: i32) -> Result<TimeZone, String> {
+        Offset::from_seconds(seconds).map(|offset| TimeZone(offset.to_time_zone())).map_err(|error| error.to_string())
     }
 
-    fn offset_at(&self, instant: i64) -> i64 {
-        let later = self.0.partition_point(|(start, _)| *start <= instant);
-        self.0.get(later.saturating_sub(1)).map_or(0, |(_, offset)| *offset)
+    /// The zone in a file of the time zone database (RFC 8536).
+    ///
+    /// # Errors
+    /// If the file is damaged.
+    pub fn from_tzif(content: &[u8]) -> Result<TimeZone, String> {
+        tz::TimeZone::tzif("", content).map(TimeZone).map_err(|error| error.to_string())
     }
 
     /// The offset of a local time, both in microseconds.
@@ -42,14 +44,25 @@ impl TimeZone {
     /// # Errors
     /// If a change of the clocks repeats or skips the local time.
     pub fn offset_of(&self, local: i64) -> Result<i64, LocalTimeError> {
-        let local = local.div_euclid(SECOND);
-        let local = if local < REGULAR_SINCE { local } else { REGULAR_SINCE + (local - REGULAR_SINCE) % CYCLE };
-        let fitting = [local - DAY, local + DAY]
-            .map(|near| Some(self.offset_at(near)).filter(|offset| self.offset_at(local - offset) == *offset));
-        match fitting {
-            [Some(before), Some(after)] if before != after => Err(LocalTimeError::Repeated),
-            [Some(offset), _] | [_, Some(offset)] => Ok(offset * SECOND),
-            [None, None] => Err(LocalTimeError::Skipped),
+        // A `Timestamp` cannot hold the last hours of the year 9999, which documents use for "no end".
+        let local = EPOCH.saturating_add(SignedDuration::from_secs(local.div_euclid(SECOND)));
+        match self.0.to_ambiguous_timestamp(local).offset() {
+            AmbiguousOffset::Unambiguous { offset } => Ok(i64::from(offset.seconds()) * SECOND),
+            AmbiguousOffset::Fold { .. } => Err(LocalTimeError::Repeated),
+            AmbiguousOffset::Gap { .. } => Err(LocalTimeError::Skipped),
         }
+    }
+
+    /// Whether `other` has this zone's offset at first, and at each of this zone's transitions.
+    fn is_followed_by(&self, other: &TimeZone) -> bool {
+        let transitions = self.0.following(Timestamp::MIN).map(|transition| transition.timestamp());
+        transitions.chain([Timestamp::MIN]).all(|instant| self.0.to_offset(instant) == other.0.to_offset(instant))
+    }
+}
+
+/// Zones are equal if they always have the same offset, whatever their names and abbreviations.
+impl PartialEq for TimeZone {
+    fn eq(&self, other: &TimeZone) -> bool {
+        self.0 == other.0 || (self.is_followed_by(other) && other.is_followed_by(self))
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::document::{borrow, namespaces};
 use crate::errors::Fields;
+use crate::time_zones::TimeZone;
 use pyo3::prelude::*;
 use pyo3::types::PyMapping;
-use sardonyx_document::timestamps::TimeZone;
 use sardonyx_join::time::TimestampPaths;
 use sardonyx_query::ir::alternatives::IGNORING;
 
@@ -15,7 +15,7 @@ pub(super) struct DeclaredTime<'py> {
     xpath: String,
     namespaces: Option<Bound<'py, PyMapping>>,
     ignore_namespaces: bool,
-    transitions: Option<Vec<(i64, i64)>>,
+    zone: Option<TimeZone>,
 }
 
 /// Compiles the declarations. Raises `SettingsError` for an invalid XPath.
@@ -25,15 +25,13 @@ pub(super) fn timestamp_paths(py: Python<'_>, declared_times: Vec<DeclaredTime<'
         let pairs = namespaces(declared.namespaces.as_ref())?;
         let bindings = if declared.ignore_namespaces { vec![IGNORING] } else { borrow(&pairs) };
         let stream = declared.stream.as_deref();
-        paths.declare(stream, &declared.xpath, &bindings, declared.transitions.map(TimeZone::new)).map_err(
-            |error| {
-                let mut fields = Fields::from(error);
-                let of_stream = stream.map(|stream| format!(" of stream {stream:?}")).unwrap_or_default();
-                fields.message = format!("the timestamp{of_stream}: {}", fields.message);
-                fields.kind = "settings".into();
-                fields.raise(py)
-            },
-        )?;
+        paths.declare(stream, &declared.xpath, &bindings, declared.zone.map(|zone| zone.0)).map_err(|error| {
+            let mut fields = Fields::from(error);
+            let of_stream = stream.map(|stream| format!(" of stream {stream:?}")).unwrap_or_default();
+            fields.message = format!("the timestamp{of_stream}: {}", fields.message);
+            fields.kind = "settings".into();
+            fields.raise(py)
+        })?;
     }
     Ok(paths)
 }

@@ -4,31 +4,9 @@ use super::numerals::{DigitPattern, is_digit, letters, ordinal_suffix, ordinal_w
 use crate::library::duration::{DAY, HOUR, MINUTE, SECOND};
 use crate::library::failure::quoted;
 use crate::library::{AtomicType, Failure, Meter, Moment, Outcome};
+use sardonyx_document::timestamps::{DAYS, MONTHS};
 
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
-/// The days of the week, and their abbreviations.
-const DAYS: [(&str, &str); 7] = [
-    ("Monday", "Mon"),
-    ("Tuesday", "Tues"),
-    ("Wednesday", "Weds"),
-    ("Thursday", "Thurs"),
-    ("Friday", "Fri"),
-    ("Saturday", "Sat"),
-    ("Sunday", "Sun"),
-];
+const ABBREVIATED_DAYS: [&str; 7] = ["Mon", "Tues", "Weds", "Thurs", "Fri", "Sat", "Sun"];
 /// The military names of the time zones from -12:00 to +12:00.
 const ZONE_LETTERS: &[u8; 25] = b"YXWVUTSRQPONZABCDEFGHIKLM";
 
@@ -297,7 +275,7 @@ impl Marker {
     fn name(&self, moment: Moment) -> &'static str {
         let (name, abbreviation) = match self.component {
             'M' => [MONTHS[moment.calendar().1 as usize - 1]; 2].into(),
-            'F' => DAYS[moment.weekday() as usize - 1],
+            'F' => [DAYS, ABBREVIATED_DAYS].map(|names| names[moment.weekday() as usize - 1]).into(),
             'P' if moment.time_of_day() < 12 * HOUR => ("a.m.", "am"),
             'P' => ("p.m.", "pm"),
             'E' if moment.calendar().0 > 0 => ("AD", "AD"),

@@ -4,9 +4,8 @@ use crate::library::failure::quoted;
 use crate::library::moment::{Fields, Reader};
 use crate::library::text::{is_space, trim};
 use crate::library::{Failure, Moment, Outcome};
+use sardonyx_document::timestamps::{DAYS, MONTHS};
 
-const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
-const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 /// Names of time zones and their hours east of UTC.
 const ZONES: [(&str, i16); 11] = [
     ("gmt", 0),
@@ -81,7 +80,7 @@ impl Reader<'_> {
     }
 
     fn month(&mut self) -> Option<i64> {
-        MONTHS.iter().position(|month| self.word(month)).map(|at| at as i64 + 1)
+        MONTHS.iter().position(|month| self.word(&month[..3])).map(|at| at as i64 + 1)
     }
 
     fn year(&mut self) -> Option<i64> {
