@@ -11,7 +11,7 @@ use sardonyx_query::rewrite::weaken::{self, Target, weaken};
 use sardonyx_query::syntax::xpath::lexer::without_message;
 use sardonyx_query::syntax::xpath::parser::{self, Parser, QueryLimits};
 use sardonyx_query::syntax::xquery;
-use sardonyx_query::syntax::xquery::ast::{Expr, Function, Literal};
+use sardonyx_query::syntax::xquery::ast::{Expr, Function};
 use sardonyx_query::syntax::xscl;
 use sardonyx_transform::projection;
 use sardonyx_transform::restructuring::{self, Split, split};
@@ -89,7 +89,7 @@ fn filter(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest,
     let (mut compiler, mut symbols) = (Compiler::default(), Symbols::default());
     let compiled = given.compile(&mut compiler, limits, &mut symbols)?;
     let SubscriptionSpec { language, ignore_namespaces, .. } = *given;
-    // Earlier releases refuse `$msg`.
+    // A condition is plain XPath 1.0, which has no `$msg`.
     let query = if language == Language::XPath { without_message(given.query) } else { given.query.into() };
     let own =
         RoutingFilter { query: query.into_owned(), language, namespaces: given_namespaces(given), ignore_namespaces };
@@ -100,20 +100,19 @@ fn filter(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest,
     let weakened =
         |target| written(&[weaken(compiled.query(), compiled.constants(), &symbols, target)?], &symbols, limits);
     let condition = weakened(Target::Core);
-    let differs_elsewhere = weaken::uses_now(source) || weaken::searches_without_option(source);
-    let sharper = if differs_elsewhere { weakened(Target::Extended) } else { Some(own) };
+    let sharper = if weaken::uses_now(source) { weakened(Target::Extended) } else { Some(own) };
     Ok(Interest::of(condition, sharper))
 }
 
 fn transformation(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest, Refusal> {
     let mut module =
         xquery::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: &given.bindings(), limits })?;
-    let has_search = given.query.contains("search") && spell_out_options(&mut module.body);
+    let searches = given.query.contains("search") && has_search(&mut module.body);
     let mut symbols = Symbols::default();
     let filters = if given.notify_empty { None } else { sardonyx_transform::filters_of(&module, &mut symbols) };
     let needs = projection::needs(&module);
     // A search reads the names of a node's ancestors, which the copies that steps make do not have.
-    let split = needs.as_ref().filter(|_| !has_search).and_then(|_| split(&module, limits));
+    let split = needs.as_ref().filter(|_| !searches).and_then(|_| split(&module, limits));
     let Some(filters) = filters else { return Ok(Interest { needs, split, ..Interest::default() }) };
     let filters: Vec<QueryBuilder> =
         filters.into_iter().map(|filter| QueryBuilder { cells: filter.cells, constants: filter.constants }).collect();
@@ -132,16 +131,10 @@ fn transformation(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<I
     Ok(Interest { needs, split, ..Interest::of(weakened(Target::Core), weakened(Target::Extended)) })
 }
 
-/// Gives each search a third argument, for the reason in [`weaken::searches_without_option`]; whether there is a search.
-fn spell_out_options(query: &mut Expr) -> bool {
-    let mut has_search = false;
-    query.visit(&mut |expr| {
-        if let Expr::Call(Function::Search, arguments) = expr {
-            arguments.resize(3, Expr::Literal(Literal::String("".into())));
-            has_search = true;
-        }
-    });
-    has_search
+fn has_search(query: &mut Expr) -> bool {
+    let mut is_found = false;
+    query.visit(&mut |expr| is_found |= matches!(expr, Expr::Call(Function::Search, _)));
+    is_found
 }
 
 /// It needs whole documents: the name of a notification has the places of nodes in their documents.

@@ -67,18 +67,6 @@ pub fn is_core(query: Query<'_>) -> bool {
     })
 }
 
-/// Whether an expression has `sx:search`, and never with an option.
-///
-/// Release 0.3.0 would accept it, and take some fields for HTML. It refuses a third argument, so a weakened filter always
-/// has one.
-pub fn searches_without_option(query: Query<'_>) -> bool {
-    let counts = exprs(query).filter_map(|expr| match expr {
-        Expr::Call(Function::Search, list) | Expr::Apply(Function::Search, list) => Some(query.list(list).count()),
-        _ => None,
-    });
-    counts.max() == Some(2)
-}
-
 /// Whether an expression reads the current time.
 pub fn uses_now(query: Query<'_>) -> bool {
     exprs(query).any(|expr| matches!(expr, Expr::Call(function, _) | Expr::Apply(function, _) if function.uses_now()))

@@ -164,7 +164,8 @@ impl Weakener<'_> {
         {
             let (search, option) = crate::library::search::Search::of_pattern(pattern, reading)?;
             let text = self.same(text)?;
-            let arguments = [text.id, self.string(&search)?, self.out.string(option)];
+            let mut arguments = vec![text.id, self.string(&search)?];
+            arguments.extend((!option.is_empty()).then(|| self.out.string(option)));
             return Some(Same { id: self.out.call(Search, &arguments), ..text });
         }
         let has_constants = matches!(function, Matches | Replace | ContainsWords | Search);
@@ -172,10 +173,7 @@ impl Weakener<'_> {
             return None;
         }
         let arguments = given.iter().map(|id| self.same(*id)).collect::<Option<Vec<Same>>>()?;
-        let mut ids: Vec<ExprId> = arguments.iter().map(|argument| argument.id).collect();
-        if function == Search && ids.len() == 2 {
-            ids.push(self.out.string(""));
-        }
+        let ids: Vec<ExprId> = arguments.iter().map(|argument| argument.id).collect();
         let all = |test: fn(Type) -> bool| ids.iter().all(|id| test(self.kind(*id)));
         let agrees = match function {
             Exists | Empty => all(|kind| kind == Type::NodeSet),
