@@ -62,7 +62,6 @@ __all__ = [
     "release_memory",
     "restore_lookups",
     "search_habit",
-    "search_needs_option",
     "search_spans",
     "searches",
     "selected_parts",
@@ -70,6 +69,8 @@ __all__ = [
     "tag_attributes",
     "translate_lookups",
     "tree_bytes",
+    "upgrade_placements",
+    "upgrade_witnesses",
     "visible_text",
     "with_condition",
 ]
@@ -142,9 +143,6 @@ def searches(table: Any) -> list[str]:
 
 def search_habit(search: str) -> tuple[str, str] | None:
     """How a search follows a habit of other search boxes, as a predicate, and the search that was probably meant."""
-
-def search_needs_option(search: str) -> bool:
-    """Whether the option `prefixes` changes what a search finds in a document."""
 
 def search_spans(text: str, search: str) -> list[tuple[int, int]]:
     """The slices of a `visible_text` that are wanted terms of a search, ascending; `ValueError` if malformed."""
@@ -427,7 +425,7 @@ class Index:
 
         Keys: `matched` (bool), `query` (str), `access` (list of str: the access predicates that lead to it),
         `candidate` (bool: whether one of them held), `evaluation` (str or None: what its circuit then does),
-        `stream_matched` (bool), `clauses`: list of dicts with `clause` (text), `held` (bool, or None if unknown),
+        `clauses`: list of dicts with `clause` (text), `held` (bool, or None if unknown),
         `depth` (nesting), `nodes` (list of MatchedNode, at most 5), `reason` (str).
         """
     def explain_join(
@@ -452,6 +450,10 @@ class Index:
         """The numbers that the joins have given their lists and steps. Restoring a state can change them."""
     def placed_joins(self, placements: bytes) -> Index:
         """An index of the joins alone, with the `join_placements` of another index from the same file."""
+    def place_joins(self, placements: bytes) -> None:
+        """Like `placed_joins`, but changes this index. No `JoinState` may have joined documents with it yet."""
+    def without_sharing(self) -> Index:
+        """An index of the joins alone, in which later joins share only their thresholds. Tests compare with it."""
     @property
     def has_deadlines(self) -> bool:
         """Whether a registered join has answers that are known only once time has passed."""
@@ -507,15 +509,11 @@ class Index:
         strategy: Strategy = "shared",
         dtd: Schema | None = None,
         recompile: bool = False,
-        shares_constants: bool = True,
-        shares_optional_conditions: bool = True,
     ) -> Index:
         """Open an index of this or an earlier release; `IndexFormatError` if it is foreign, newer or damaged.
 
         Filters are mapped, unless their layout is outdated or `recompile` is set: then the file is verified, and they
-        are compiled again. Query limits apply to later registrations only. Without `shares_constants`, joins share
-        only their thresholds, as they did on Spark up to release 0.5.0. Without `shares_optional_conditions`, they
-        are compiled as in release 0.6.0.
+        are compiled again. Query limits apply to later registrations only.
         """
     def stats(self) -> dict[str, int]:
         """Counters and sizes, summed over segments; docs/internals/how-it-works.md describes each.
@@ -856,18 +854,8 @@ class JoinState:
         """Stage 1 as the tables of the literature: `bindings` (document, definition, parent, node; parent -1: a root)
         and `values` (document, node, operand, value).
         """
-    def hear(
-        self,
-        index: Index,
-        table: Any,
-        together: bool = True,
-        arrival_us: int | None = None,
-        numbering: int | None = None,
-    ) -> dict[str, Any]:
-        """Stage 2 alone: `publish` of what `witnesses` gave with the same index, all of it arriving at once.
-
-        `as_written` is for the witnesses of releases up to 0.2.0, which kept thresholds in the paths of blocks.
-        """
+    def hear(self, index: Index, table: Any, together: bool = True, arrival_us: int | None = None) -> dict[str, Any]:
+        """Stage 2 alone: `publish` of what `witnesses` gave with the same index, all of it arriving at once."""
     def advance(
         self,
         index: Index,
@@ -1124,6 +1112,15 @@ def evaluate_xquery(
     cost_limit: int | None = None,
 ) -> str:
     """The result of one query on one document as XML text, by the exact evaluator: the oracle of all strategies."""
+
+def upgrade_placements(index: Index, numbering: int, state: bytes | None) -> bytes:
+    """The `Index.join_placements` of a batch that Spark's driver has logged with a `numbering` instead.
+
+    `index` is the batch's generation as it was loaded. `state` is what `JoinState.save` gave directly before the batch.
+    """
+
+def upgrade_witnesses(index: Index, numbering: int, witnesses: Sequence[bytes]) -> list[bytes]:
+    """The witnesses of each document of such a batch, for an `index` that has its placements."""
 
 def document_notification_ids(document_id: bytes, subscription_ids: Sequence[str]) -> list[str]:
     """Like `notification_ids`, for one document whose id is given in UTF-8."""

@@ -2,10 +2,10 @@
 
 from dataclasses import astuple
 from datetime import timedelta
-from pathlib import Path
 from random import Random
 
 from sardonyx import Broker, BrokerSettings, JoinSettings, _core
+from sardonyx.joins.engine import core_state
 from tests.support.generators.composed.documents import NOW, events
 from tests.support.generators.composed.slots import Shape, Slot
 
@@ -21,21 +21,21 @@ def rows_of(shape: Shape, count: int) -> list[tuple[str, str, str]]:
     return [(str(number), query, "xscl") for number, query in enumerate(shape.queries(count))]
 
 
-def _empty_broker(folder: Path, settings: BrokerSettings, **sharing: bool) -> Broker:
+def broker_without_sharing(settings: BrokerSettings = SETTINGS) -> Broker:
+    """An empty broker whose joins share only their thresholds."""
     broker = Broker(settings)
-    broker.save(folder / "empty.sdx")
-    broker._adopt(_core.Index.load(str(folder / "empty.sdx"), **sharing), settings, None)
+    broker._adopt(broker.index.without_sharing(), settings, None)
     return broker
 
 
-def broker_without_sharing(folder: Path, settings: BrokerSettings = SETTINGS) -> Broker:
-    """An empty broker whose joins share only their thresholds."""
-    return _empty_broker(folder, settings, shares_constants=False)
+class BrokerWithFixedConditions(Broker):
+    """Each join that `register` adds gets the layout of release 0.6.0."""
 
-
-def broker_with_fixed_conditions(folder: Path, settings: BrokerSettings = SETTINGS) -> Broker:
-    """An empty broker whose joins get the layouts of release 0.6.0."""
-    return _empty_broker(folder, settings, shares_optional_conditions=False)
+    def register(self, *arguments, **keywords):
+        before = self.joins.save()
+        super().register(*arguments, **keywords)
+        self.index.place_joins(_core.upgrade_placements(self.index, 4, core_state(before)))
+        self.joins.restore(before)
 
 
 def answers(shape: Shape, first: Broker, second: Broker) -> list[str]:
@@ -56,9 +56,9 @@ def answers(shape: Shape, first: Broker, second: Broker) -> list[str]:
     return sorted(repr((step, astuple(item))) for step, report in enumerate(reports) for item in report)
 
 
-def assert_sharing_changes_no_answer(shape: Shape, folder: Path) -> list[str]:
-    expected = answers(shape, broker_without_sharing(folder), broker_without_sharing(folder))
+def assert_sharing_changes_no_answer(shape: Shape) -> list[str]:
+    expected = answers(shape, broker_without_sharing(), broker_without_sharing())
     assert answers(shape, Broker(SETTINGS), Broker(SETTINGS)) == expected, shape
     # Earlier releases have saved their states without tables.
-    assert answers(shape, broker_without_sharing(folder), Broker(SETTINGS)) == expected, shape
+    assert answers(shape, broker_without_sharing(), Broker(SETTINGS)) == expected, shape
     return expected

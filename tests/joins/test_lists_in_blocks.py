@@ -44,14 +44,14 @@ def shape_of(template, condition):
 @pytest.mark.combinations_in_soak
 @pytest.mark.parametrize("condition", CONDITIONS)
 @pytest.mark.parametrize("name", TEMPLATES)
-def test_answers_equal_the_definition_and_survive_edits_and_a_restart(name, condition, tmp_path):
+def test_answers_equal_the_definition_and_survive_edits_and_a_restart(name, condition):
     shape = shape_of(TEMPLATES[name], CONDITIONS[condition])
     assert len(set(assert_answers_agree(shape, 16))) > 1
-    assert assert_sharing_changes_no_answer(shape, tmp_path)
+    assert assert_sharing_changes_no_answer(shape)
 
 
 @pytest.mark.parametrize("operator", ["FOLLOWED BY", "NEXT", "NOT FOLLOWED BY"])
-def test_a_hot_key_loses_no_partner_of_a_rare_list(operator, tmp_path):
+def test_a_hot_key_loses_no_partner_of_a_rare_list(operator):
     random, query = Random(1), "/a[@c = {}][@k->a] " + operator + "{{a = b, 3 min}} /b[@c = {}][@k->b]"
     rows = [(str(number), query.format(listed(random, 300), listed(random, 300)), "xscl") for number in range(150)]
     stream = [
@@ -63,7 +63,7 @@ def test_a_hot_key_loses_no_partner_of_a_rare_list(operator, tmp_path):
         broker.register_many(rows)
         return sorted(item.notification_id for item in broker.publish_many(stream))
 
-    assert answers(Broker(SETTINGS)) == answers(broker_without_sharing(tmp_path)) != []
+    assert answers(Broker(SETTINGS)) == answers(broker_without_sharing()) != []
 
 
 def test_packed_requests_keep_their_subscribers_through_a_restart():
@@ -93,9 +93,9 @@ def test_a_line_is_stored_once(condition):
     assert broker.stats()["join_state_units"] == 40
 
 
-def test_restoring_separate_blocks_is_reported(tmp_path, caplog):
+def test_restoring_separate_blocks_is_reported(caplog):
     rows = rows_of(shape_of(TEMPLATES["pair"], CONDITIONS["list"]), 120)
-    earlier, today = broker_without_sharing(tmp_path), Broker(SETTINGS)
+    earlier, today = broker_without_sharing(), Broker(SETTINGS)
     for broker in (earlier, today):
         broker.register_many(rows)
     today.joins.restore(today.joins.save())

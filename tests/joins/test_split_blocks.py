@@ -30,14 +30,14 @@ TEMPLATES = {
 
 
 @pytest.mark.parametrize("name", TEMPLATES)
-def test_answers_across_edits_and_a_restart(name: str, tmp_path: Path) -> None:
+def test_answers_across_edits_and_a_restart(name: str) -> None:
     template = TEMPLATES[name].replace("#", "[price > «0» or qty < «1» - 2]")
-    assert assert_sharing_changes_no_answer(Shape("xscl", 0, template, SLOTS), tmp_path)
+    assert assert_sharing_changes_no_answer(Shape("xscl", 0, template, SLOTS))
 
 
 @pytest.mark.parametrize("seed", [23, 50])
-def test_answers_of_generated_shapes(seed: int, tmp_path: Path) -> None:
-    assert_sharing_changes_no_answer(compose("xscl", seed, matching=True), tmp_path)
+def test_answers_of_generated_shapes(seed: int) -> None:
+    assert_sharing_changes_no_answer(compose("xscl", seed, matching=True))
 
 
 @pytest.mark.parametrize("condition", ["title != «2»", "price * 1.«0» > 170"])

@@ -1,7 +1,6 @@
 """Chains that differ in the constants of earlier steps share their partial matches, and keep their answers."""
 
 from datetime import timedelta
-from pathlib import Path
 
 import pytest
 
@@ -30,14 +29,14 @@ def event(name: str, second: int, content: str = "") -> Document:
 
 @pytest.mark.parametrize("later", LATER_STEPS)
 @pytest.mark.parametrize("first", FIRST_STEPS)
-def test_answers_across_edits_and_a_restart(first: str, later: str, tmp_path: Path) -> None:
-    assert assert_sharing_changes_no_answer(Shape("xscl", 0, FIRST_STEPS[first] + LATER_STEPS[later], SLOTS), tmp_path)
+def test_answers_across_edits_and_a_restart(first: str, later: str) -> None:
+    assert assert_sharing_changes_no_answer(Shape("xscl", 0, FIRST_STEPS[first] + LATER_STEPS[later], SLOTS))
 
 
 @pytest.mark.parametrize("operator", ["JOIN", "NEXT", "NOT FOLLOWED BY", "NOT PRECEDED BY"])
-def test_answers_with_a_later_block_in_a_pattern_table(operator: str, tmp_path: Path) -> None:
+def test_answers_with_a_later_block_in_a_pattern_table(operator: str) -> None:
     last = f" {operator}{{a = c, «1» min}} S/*/line[price * 1.«0» > 170][code->c]"
-    assert assert_sharing_changes_no_answer(Shape("xscl", 0, FIRST_STEPS["thresholds"] + last, SLOTS), tmp_path)
+    assert assert_sharing_changes_no_answer(Shape("xscl", 0, FIRST_STEPS["thresholds"] + last, SLOTS))
 
 
 def test_the_state_does_not_grow_with_the_variants_of_a_later_block() -> None:

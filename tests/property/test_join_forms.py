@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Subscription
-from tests.joins.sharing import broker_with_fixed_conditions, broker_without_sharing
+from tests.joins.sharing import BrokerWithFixedConditions, broker_without_sharing
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.generators.join_forms import RULES, scenario_with_forms
@@ -64,10 +64,8 @@ def outcomes(scenario: Scenario, first: MakeBroker, second: MakeBroker) -> Count
 
 
 @rounds(3, 60)
-def test_failed_casts_and_late_documents_affect_only_the_subscribers_who_accept_them(
-    tmp_path: Path, count: int
-) -> None:
-    separate = partial(broker_without_sharing, tmp_path)
+def test_failed_casts_and_late_documents_affect_only_the_subscribers_who_accept_them(count: int) -> None:
+    separate = broker_without_sharing
     marks = Counter[str]()
     for seed in seeds(count):
         scenario = scenario_with_forms(seed, has_faults=True)
@@ -80,8 +78,8 @@ def test_failed_casts_and_late_documents_affect_only_the_subscribers_who_accept_
 
 @pytest.mark.parametrize("rule", ["pair", "next", "absence", "absence of lines", "sum", "quiet pair"])
 @rounds(1, 10)
-def test_hot_keys_give_the_answers_of_separate_blocks(tmp_path: Path, rule: str, count: int) -> None:
-    separate = partial(broker_without_sharing, tmp_path)
+def test_hot_keys_give_the_answers_of_separate_blocks(rule: str, count: int) -> None:
+    separate = broker_without_sharing
     seeds_with_outcomes = 0
     for seed in seeds(count + 5):
         if list(RULES)[seed % len(RULES)] == rule and seeds_with_outcomes < count:
@@ -93,8 +91,8 @@ def test_hot_keys_give_the_answers_of_separate_blocks(tmp_path: Path, rule: str,
 
 
 @rounds(1, 20)
-def test_new_subscribers_join_a_state_with_the_layout_of_release_0_6(tmp_path: Path, count: int) -> None:
-    former = partial(broker_with_fixed_conditions, tmp_path)
+def test_new_subscribers_join_a_state_with_the_layout_of_release_0_6(count: int) -> None:
+    former = BrokerWithFixedConditions
     for seed in seeds(count):
         scenario = scenario_with_forms(seed)
         assert outcomes(scenario, former, Broker) == outcomes(scenario, former, former), str(scenario)

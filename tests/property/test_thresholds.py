@@ -36,7 +36,7 @@ def test_joins_agree_with_those_that_share_no_threshold(seed: int, is_typed: boo
     queries = thresholds.joins(random, 200, is_typed=is_typed)
     shared, apart = brokers = [
         Broker(settings := BrokerSettings(joins=SETTINGS)),
-        broker_without_sharing(tmp_path, settings),
+        broker_without_sharing(settings),
     ]
     notified = 0
     for number, document in enumerate(documents(random, 24)):

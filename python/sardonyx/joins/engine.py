@@ -19,11 +19,11 @@ from sardonyx.joins.declared_times import (
 )
 from sardonyx.joins.output import TIME_WARNINGS, JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
-from sardonyx.joins.rebuilt import RebuiltState, combined, pack, unpack
+from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
 from sardonyx.joins.reception import Arrived
 from sardonyx.joins.small_times import SmallTimes
 
-__all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "join_in_step", "warn_of_separate_patterns"]
+__all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "core_state", "join_in_step", "warn_of_separate_patterns"]
 
 _FOR_OWNERS = (
     "belated_reply",
@@ -48,6 +48,11 @@ def warn_of_separate_patterns(before: int, index: _core.Index) -> None:
             "their nodes, remove them and register them again, which empties their state (docs/internals/joins.md)",
             f"{count:,}",
         )
+
+
+def core_state(saved: bytes) -> bytes:
+    """What the core has saved for the main engine, within the result of `JoinEngine.save`."""
+    return main_part(split_time_zones(saved)[0])
 
 
 class Matching(NamedTuple):
@@ -196,15 +201,9 @@ class JoinEngine:
             answers += (found[number] for number in range(len(states)))
         return self._joined(answers)
 
-    def join_witnesses(
-        self, witnesses: pa.Table, arrival_us: int | None, *, numbering: int | None = None
-    ) -> JoinOutput:
-        """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`.
-
-        `numbering` is for the witnesses of earlier releases, which kept thresholds in the paths of blocks: 1 up to
-        release 0.2.0, and 2 for release 0.3.0.
-        """
-        return self._joined([self._state.hear(self.index, witnesses, arrival_us=arrival_us, numbering=numbering)])
+    def join_witnesses(self, witnesses: pa.Table, arrival_us: int | None) -> JoinOutput:
+        """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`."""
+        return self._joined([self._state.hear(self.index, witnesses, arrival_us=arrival_us)])
 
     def report_progress(self, inputs: Iterable[InputProgress]) -> bool:
         """Replace the list of the inputs that are not caught up; returns whether that is a change.

@@ -29,6 +29,7 @@ __all__ = [
     "as_table",
     "combined",
     "copy_join",
+    "main_part",
     "pack",
     "unpack",
 ]
@@ -207,6 +208,17 @@ def pack(main: bytes, states: Sequence[RebuiltState[_E]]) -> bytes:
         for state, content in zip(states, saved, strict=True)
     ]
     return b"".join([_MAGIC, json.dumps(head, default=sorted).encode(), b"\n", *saved, main]) if states else main
+
+
+def main_part(saved: bytes) -> bytes:
+    """The state of the main engine in the result of `pack`. Raises `IndexFormatError`."""
+    if saved[: len(_MAGIC)] != _MAGIC:
+        return saved
+    start = saved.find(b"\n") + 1
+    try:
+        return saved[start + sum(size for size, *_ in json.loads(saved[len(_MAGIC) : start])) :]
+    except (ValueError, TypeError) as error:
+        raise IndexFormatError(f"the saved state of joins is damaged: {error}") from error
 
 
 def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], _E]) -> tuple[bytes, list[RebuiltState[_E]]]:

@@ -21,6 +21,7 @@ mod operators;
 pub mod plan;
 pub mod state;
 pub mod time;
+pub mod upgrade;
 
 pub use plan::absences::doubts::relaxed;
 pub use plan::identity::placements::IndexPlacements;

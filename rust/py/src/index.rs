@@ -155,8 +155,7 @@ impl Index {
 
     #[staticmethod]
     #[pyo3(signature = (
-        path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false,
-        shares_constants=true, shares_optional_conditions=true
+        path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's, all but one with a default
     fn load(
@@ -169,21 +168,14 @@ impl Index {
         strategy: &str,
         dtd: Option<GivenSchema>,
         recompile: bool,
-        shares_constants: bool,
-        shares_optional_conditions: bool,
     ) -> PyResult<Index> {
-        let sharing = match (shares_constants, shares_optional_conditions) {
-            (false, _) => sardonyx_join::Sharing::Thresholds,
-            (true, false) => sardonyx_join::Sharing::Structures,
-            (true, true) => sardonyx_join::Sharing::Conditions,
-        };
         let limits = AllLimits::read(limits)?;
         let xpush = xpush_settings(xpush)?;
         let compiling = compiling(strategy, dtd, limits.query)?;
         work(py, || {
             let cost_limit = cost_limit_or_default(cost_limit);
             let (subscriptions, origin) =
-                Subscriptions::open(&path, Loading { verify, recompile, sharing }, compiling, cost_limit)?;
+                Subscriptions::open(&path, Loading { verify, recompile }, compiling, cost_limit)?;
             let matchers = Matchers::new(cost_limit, with_schema(xpush, subscriptions.schema()));
             Ok(Index::of(subscriptions, matchers, limits, Some(origin)))
         })
@@ -220,7 +212,24 @@ impl Index {
 
     fn placed_joins(&self, py: Python<'_>, placements: &[u8]) -> PyResult<Index> {
         let joins = self.subscriptions.view().joins;
-        self.with_only_joins(work(py, || joins.with_saved_placements(placements).map_err(malformed))?)
+        let placed = work(py, || sardonyx_join::upgrade::placed(&joins, placements).map_err(malformed))?;
+        self.with_only_joins(placed.unwrap_or_else(|| (*joins).clone()))
+    }
+
+    fn place_joins(&self, py: Python<'_>, placements: &[u8]) -> PyResult<()> {
+        work(py, || {
+            let mut change = self.subscriptions.joins().change();
+            if let Some(placed) = sardonyx_join::upgrade::placed(change.next(), placements).map_err(malformed)? {
+                change.replace(placed);
+                change.publish();
+            }
+            Ok(())
+        })
+    }
+
+    fn without_sharing(&self) -> PyResult<Index> {
+        let joins = self.subscriptions.view().joins;
+        self.with_only_joins((*joins).clone().with_sharing(sardonyx_join::Sharing::Thresholds))
     }
 
     #[getter]

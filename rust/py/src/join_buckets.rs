@@ -6,6 +6,7 @@ use crate::index::Index;
 use crate::joins::time::{Inputs, progress_of};
 use crate::joins::{JoinState, WitnessRows, outcome_dict, outcome_tables};
 use crate::matches::ErrorTable;
+use crate::upgrade::complete_progress;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{UInt8Type, UInt64Type};
 use arrow_array::{Array, ListArray, StringArray, UInt8Array};
@@ -19,6 +20,7 @@ use sardonyx_join::buckets::{
     SharedBytes, copy_to_serial, route,
 };
 use sardonyx_join::time::watermarks::Watermarks;
+use sardonyx_join::upgrade;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -54,11 +56,6 @@ struct FiredItems {
     /// The id, `done`, `certain` and `rung` of each stream set.
     #[pyo3(default)]
     sets: Vec<Vec<i128>>,
-    /// These two stand for all stream sets in release 0.3.0 and earlier.
-    #[pyo3(default)]
-    done_us: Option<i64>,
-    #[pyo3(default)]
-    certain_us: Option<i64>,
     #[pyo3(default)]
     others_us: Option<i64>,
     rung_us: i64,
@@ -69,9 +66,7 @@ struct FiredItems {
 impl TryFrom<FiredItems> for FiringProgress {
     type Error = PyErr;
 
-    fn try_from(
-        FiredItems { sets, done_us, certain_us, others_us, rung_us, mark, epoch }: FiredItems,
-    ) -> PyResult<FiringProgress> {
+    fn try_from(FiredItems { sets, others_us, rung_us, mark, epoch }: FiredItems) -> PyResult<FiringProgress> {
         let read = |numbers: Vec<i128>| {
             let time = |place: usize| i64::try_from(*numbers.get(place)?).ok();
             let until = FiredUntil { done: time(1)?, certain: time(2)?, rung: time(3).unwrap_or(i64::MIN) };
@@ -79,21 +74,17 @@ impl TryFrom<FiredItems> for FiringProgress {
         };
         let sets = sets.into_iter().map(read).collect::<Option<_>>();
         let sets = sets.ok_or_else(|| PyValueError::new_err("a stream set needs an id and two times"))?;
-        let single = done_us.zip(certain_us).map(|(done, certain)| FiredUntil { done, certain, rung: i64::MIN });
-        Ok(FiringProgress { sets, legacy: single, shared_limit: others_us, rung: rung_us, mark, epoch })
+        Ok(FiringProgress { sets, shared_limit: others_us, rung: rung_us, mark, epoch })
     }
 }
 
 impl From<FiringProgress> for FiredItems {
-    fn from(
-        FiringProgress { sets, legacy: single, shared_limit: others, rung, mark, epoch }: FiringProgress,
-    ) -> FiredItems {
+    fn from(FiringProgress { sets, shared_limit: others, rung, mark, epoch }: FiringProgress) -> FiredItems {
         let numbers = |(id, until): (u64, FiredUntil)| -> Vec<i128> {
             vec![id.into(), until.done.into(), until.certain.into(), until.rung.into()]
         };
         let sets = sets.into_iter().map(numbers).collect();
-        let (done_us, certain_us) = single.map(|until| (until.done, until.certain)).unzip();
-        FiredItems { sets, done_us, certain_us, others_us: others, rung_us: rung, mark, epoch }
+        FiredItems { sets, others_us: others, rung_us: rung, mark, epoch }
     }
 }
 
@@ -129,7 +120,7 @@ impl JoinSegment {
     #[new]
     fn new(py: Python<'_>, content: Chunks) -> PyResult<JoinSegment> {
         let bytes = shared(content)?;
-        work(py, || Segment::new(bytes).map(JoinSegment).map_err(malformed))
+        work(py, || upgrade::segment(bytes).map(JoinSegment).map_err(malformed))
     }
 
     #[getter]
@@ -175,7 +166,7 @@ impl JoinPlan {
     ) -> PyResult<JoinPlan> {
         work(py, || {
             let plan =
-                PartitionPlan::new(index.subscriptions().joins().snapshot(), former.as_deref(), may_change, lost);
+                upgrade::partition_plan(index.subscriptions().joins().snapshot(), former.as_deref(), may_change, lost);
             Ok(JoinPlan { plan: Arc::new(plan.map_err(malformed)?), output_bytes: index.output_bytes() })
         })
     }
@@ -206,11 +197,15 @@ impl JoinPlan {
         lateness_us: i64,
         clock_us: Option<i64>,
         watermarks: Option<&[u8]>,
-        fired: Option<FiredItems>,
+        fired: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<JoinTime> {
-        let fired = fired.map(FiringProgress::try_from).transpose()?;
+        let read = |stored: &Bound<'_, PyDict>| {
+            complete_progress(&self.plan, stored.extract::<FiredItems>()?.try_into()?, stored)
+        };
+        let fired = fired.map(read).transpose()?;
         work(py, || {
-            let watermarks = self.plan.watermarks(lateness_us, clock_us, watermarks).map_err(malformed)?;
+            let watermarks = upgrade::watermarks(&self.plan, lateness_us, clock_us, watermarks.unwrap_or_default())
+                .map_err(malformed)?;
             Ok(JoinTime { retention: Retention::new(&watermarks, fired.as_ref()), watermarks, fired })
         })
     }

@@ -29,16 +29,14 @@ use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict, PyMapping};
 use sardonyx_core::subscriptions;
-use sardonyx_index::bytes::{Malformed, Read};
+use sardonyx_index::bytes::Read;
 use sardonyx_join::Population;
 use sardonyx_join::engine::firing::FiringScope;
 use sardonyx_join::engine::outcome::{Outcome, Refusal};
 use sardonyx_join::engine::publish::{ExtractedDocument, OutputOptions};
-use sardonyx_join::engine::saved::upgrade::Upgrade;
 use sardonyx_join::engine::saved::witnesses::{decode_document, encode_witnesses};
 use sardonyx_join::engine::session::{BatchOptions, ExtractionError, InputDocument, Session};
 use sardonyx_join::plan::budget::ExceededLimit;
-use sardonyx_join::plan::patterns::paths::SharedThresholds;
 use sardonyx_join::state::results::failure::FailureReason;
 use sardonyx_join::state::settings::Settings;
 use std::borrow::Cow;
@@ -336,9 +334,8 @@ impl JoinState {
         table_dict(py, ["bindings", "values"], found)
     }
 
-    /// Stage 2 alone: joins documents that were taken apart by `witnesses` with the same index. An earlier release
-    /// had another `numbering` of pattern nodes: 1 up to release 0.2.0, and 2 in release 0.3.0.
-    #[pyo3(signature = (index, table, together=true, arrival_us=None, numbering=None))]
+    /// Stage 2 alone: joins documents that were taken apart by `witnesses` with the same index.
+    #[pyo3(signature = (index, table, together=true, arrival_us=None))]
     fn hear<'py>(
         &self,
         py: Python<'py>,
@@ -346,28 +343,14 @@ impl JoinState {
         table: Batches,
         together: bool,
         arrival_us: Option<i64>,
-        numbering: Option<u32>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let Batches(batches) = table;
         let rows = batches.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
         let tables = work(py, || {
             let joins = index.subscriptions().joins();
             let population = joins.snapshot();
-            let upgrade = match numbering {
-                Some(1) => Upgrade::new(&population, SharedThresholds::None),
-                Some(2) => Upgrade::new(&population, SharedThresholds::ExceptTotals),
-                None | Some(3..=5) => None,
-                Some(_) => return Err(malformed(Malformed("the witnesses are of a newer release of Sardonyx"))),
-            };
-            let numbering = upgrade.as_ref().map_or(&*population, Upgrade::legacy);
-            let messages = rows.iter().flat_map(|rows| rows.messages(numbering, arrival_us.unwrap_or(i64::MAX)));
-            let mut messages = messages.collect::<Read<Vec<_>>>().map_err(malformed)?;
-            if let Some(upgrade) = &upgrade {
-                for message in &mut messages {
-                    message.witnesses = upgrade.witnesses(&population, &message.witnesses);
-                    message.version = population.version();
-                }
-            }
+            let messages = rows.iter().flat_map(|rows| rows.messages(&population, arrival_us.unwrap_or(i64::MAX)));
+            let messages = messages.collect::<Read<Vec<_>>>().map_err(malformed)?;
             let how = BatchOptions {
                 together,
                 output: OutputOptions { counts_only: false, output_bytes: index.output_bytes() },
@@ -518,7 +501,9 @@ impl JoinState {
 
     /// Goes on where a saved state was. Gives the ids of the saved joins that have changed, and of those that are missing.
     fn restore(&self, py: Python<'_>, index: &Index, saved: PyBackedBytes) -> PyResult<(Vec<String>, Vec<String>)> {
-        let dropped = work(py, || self.session.restore(index.subscriptions().joins(), &saved).map_err(malformed))?;
+        let dropped = work(py, || {
+            sardonyx_join::upgrade::restore(&self.session, index.subscriptions().joins(), &saved).map_err(malformed)
+        })?;
         Ok((dropped.changed, dropped.missing))
     }
 

@@ -37,6 +37,7 @@ mod texts;
 mod time_zones;
 mod transformations;
 mod trees;
+mod upgrade;
 
 use pyo3::prelude::*;
 
@@ -86,13 +87,14 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(transformations::evaluate_xpath3, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xquery, module)?)?;
     module.add_function(wrap_pyfunction!(joins::in_step::join_in_step, module)?)?;
+    module.add_function(wrap_pyfunction!(upgrade::upgrade_placements, module)?)?;
+    module.add_function(wrap_pyfunction!(upgrade::upgrade_witnesses, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::document_notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(search::visible_text, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_spans, module)?)?;
     module.add_function(wrap_pyfunction!(search::searches, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_habit, module)?)?;
-    module.add_function(wrap_pyfunction!(search::search_needs_option, module)?)?;
     module.add_function(wrap_pyfunction!(texts::concatenated, module)?)?;
     module.add_function(wrap_pyfunction!(texts::json_texts, module)?)?;
     module.add_function(wrap_pyfunction!(json::json_lines, module)?)?;

@@ -27,12 +27,6 @@ pub(crate) fn search_habit(search: &str) -> Option<(&'static str, String)> {
     habit(search, &Search::parse(search).ok()?)
 }
 
-/// Whether the option `prefixes` changes what a search finds in a document.
-#[pyfunction]
-pub(crate) fn search_needs_option(search: &str) -> bool {
-    Search::parse(search) != Search::parse_with(search, PREFIXES)
-}
-
 /// What a reader sees of a text that may be HTML.
 #[pyfunction]
 pub(crate) fn visible_text(py: Python<'_>, text: &str) -> String {

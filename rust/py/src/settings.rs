@@ -111,8 +111,8 @@ pub(crate) fn with_schema(settings: XPushSettings, schema: Option<&Schema>) -> X
     XPushSettings { order: Some(SiblingOrder::new(chains)), ..settings }
 }
 
-/// What a DTD says, as `sardonyx.schema.read_schema` gives it: the elements that each element may contain, and chains of
-/// siblings.
+/// What a DTD says, as `sardonyx.inputs.element_graph.read_schema` gives it: the elements that each element may
+/// contain, and chains of siblings.
 pub(crate) type GivenSchema = (BTreeMap<String, Vec<String>>, Vec<Vec<String>>);
 
 /// The same for the core.

@@ -5,8 +5,8 @@
 //! writes an *alarm*. The alarm *rings* in the batch whose time passes it, which then loads the key. A key that is not
 //! loaded has nothing due, whatever the state derives for it from tuples that it shares with loaded keys.
 //!
-//! Alarms of release 0.3.0 and earlier name no stream set, nor do those of tuples from another bucket. They ring with
-//! the stream set that is furthest ahead.
+//! An alarm may name no stream set, as for a tuple from another bucket. It then rings with the stream set that is
+//! furthest ahead.
 //!
 //! Every deadline before the watermark has fired. A later deadline that an advance has fired would be derived again, so
 //! segments also record the ids of *emitted* results.
@@ -64,8 +64,6 @@ pub struct FiredUntil {
 pub struct FiringProgress {
     /// Sorted by stream set.
     pub sets: Vec<(StreamSetId, FiredUntil)>,
-    /// For all stream sets, after a batch of a release with a single watermark.
-    pub legacy: Option<FiredUntil>,
     /// The watermark up to which the batch has fired the timers of all stream sets.
     pub shared_limit: Option<i64>,
     /// The alarms without a stream set before this time have rung.
@@ -79,7 +77,7 @@ pub struct FiringProgress {
 impl FiringProgress {
     /// How far a stream set has fired; `None` for a new stream set.
     pub(super) fn of(&self, set: StreamSetId) -> Option<FiredUntil> {
-        self.sets.binary_search_by_key(&set, |(id, _)| *id).ok().map(|position| self.sets[position].1).or(self.legacy)
+        self.sets.binary_search_by_key(&set, |(id, _)| *id).ok().map(|position| self.sets[position].1)
     }
 }
 
@@ -222,7 +220,7 @@ impl Shard {
                 .map(|subscription| plan.population().queries()[subscription.last_step()].stream_set)
         };
         outcome.failures.retain(|failure| {
-            // Release 0.4.0 and earlier recorded failures without their subjects, and some without their due times.
+            // A stored id may have been computed without the subject of its failure, or also without its due time.
             let ids = [failure_id(failure), failure_id_at(failure, failure.due), failure_id_at(failure, None)];
             !ids.iter().chain(failure.subject.as_ref().map(|subject| &subject.id)).any(|id| self.was_emitted(id))
         });

@@ -24,7 +24,7 @@ pub struct BatchInput {
     pub arrival: i64,
     /// The limit on the notifications and results of one document or timer.
     pub output_bytes: u64,
-    /// The watermarks after the previous batch, from `PartitionPlan::watermarks`.
+    /// The watermarks after the previous batch.
     pub watermarks: Watermarks,
     /// How far the inputs that are not caught up have been read, with this batch.
     pub progress: Vec<Progress>,

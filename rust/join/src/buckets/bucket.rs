@@ -27,6 +27,7 @@ use crate::engine::outcome::{LateScope, Outcome, Refusal, RefusedDocument, Warni
 use crate::engine::publish::OutputOptions;
 use crate::engine::saved::witnesses::decode_witnesses;
 use crate::operators::quiet::UnstoredResults;
+use crate::operators::totals::losses::LossAliases;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::{ArrivedDocument, digests_differ};
@@ -113,6 +114,7 @@ impl Bucket {
         engine.state.deferred.unstored = (!is_table).then(UnstoredPairs::default);
         engine.state.watermarks.clamp_to_present(arrival, engine.state.settings.ahead_us);
         engine.state.watermarks.report_progress(progress);
+        engine.totals.loss_aliases = (!is_table).then(|| LossAliases::new(plan.converter.loss_aliases()));
         engine.quiet.unstored = (!is_table).then(UnstoredResults::default);
         // An open deadline would have to hold the watermark of the stream sets that get its results, and the buckets
         // cannot agree on that. So such joins need one time for all stream sets.
@@ -199,7 +201,7 @@ impl Bucket {
             };
             let sets = before.sets().iter().map(|set| (set.id, until(set.id))).collect();
             let mark = xxh3_64(&self.arrival.to_le_bytes());
-            self.summary.fired = Some(FiringProgress { sets, legacy: None, shared_limit, rung: i64::MIN, mark, epoch });
+            self.summary.fired = Some(FiringProgress { sets, shared_limit, rung: i64::MIN, mark, epoch });
         }
         let shard = self.shard();
         (shard.alarms.done, shard.alarms.rung, shard.floors) =

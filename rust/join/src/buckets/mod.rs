@@ -12,6 +12,7 @@
 mod alarms;
 mod batch;
 mod bucket;
+pub(crate) mod conversion;
 mod deadline_windows;
 mod deferred;
 mod floors;
@@ -20,14 +21,15 @@ mod key_plan;
 mod keys;
 mod marks;
 mod partition;
-mod plan;
+pub(crate) mod plan;
 mod quiet;
 mod quiet_names;
-mod record;
+pub(crate) mod record;
 mod reported_absences;
 mod retention;
 mod route;
-mod segment;
+pub(crate) mod saved_plan;
+pub(crate) mod segment;
 mod sets;
 mod shard;
 mod timelines;
@@ -43,7 +45,7 @@ pub use route::{Routed, StreamClock, route};
 pub use segment::{Segment, SharedBytes};
 pub use shard::copy_to_serial;
 
-type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
+pub(crate) type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 type Set<K> = hashbrown::HashSet<K, foldhash::fast::FixedState>;
 
 /// Returns a hash bucket, below `buckets`. The number `buckets` itself denotes the serial bucket.

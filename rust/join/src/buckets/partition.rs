@@ -60,8 +60,8 @@ impl Partition for Shard {
         let compute = |role: usize| key_plan.sides[sides[role]].keys(&(tuples[role], values));
         let population = self.plan.population();
         let uncached = [0, 1].map(|role| {
-            // Records of earlier releases are listed only under the keys of the nodes that pass the thresholds.
-            if self.merger.has_made(tuples[role]) {
+            // Converted records are listed only under the keys of the nodes that pass the thresholds.
+            if !self.converted.is_empty() && self.converted.contains(&tuples[role].serial) {
                 let bounds = population.queries()[query].key.bounds_of(role == 0);
                 return Some(key_plan.sides[sides[role]].keys(&FilteredTuple::new(tuples[role], values, bounds)));
             }
@@ -154,8 +154,8 @@ impl Partition for Shard {
         self.has_key(total_key(key))
     }
 
-    fn is_upgraded(&self, tuple: &Tuple) -> bool {
-        self.merger.has_made(tuple)
+    fn has_bounds_as_measures(&self, tuple: &Tuple) -> bool {
+        !self.converted.is_empty() && self.converted.contains(&tuple.serial)
     }
 
     fn evaluates_total(&self, set: StreamSetId, key: &str, time: i64) -> bool {

@@ -4,41 +4,30 @@
 //! bucket. Stored tuples lie where earlier plans have put them, so each plan inherits the keys, versions and
 //! placements of its predecessor. A subscription can move to the serial bucket, but never back.
 
+use super::conversion::RecordConverter;
 use super::floors::StreamComponents;
 use super::key_plan::KeyPlan;
 use super::quiet::{SettledResults, stays_in_bucket};
 use super::quiet_names::{NamedMember, QuietNames};
 use super::record::{self, NoteKind, PartNames, short_name};
 use super::retention::Retention;
+use super::saved_plan::{PlanEntries, PlanEntry, SavedPlan, identity};
 use super::segment::{Segment, SegmentWriter};
 use super::timelines::SettledEntries;
 use super::{Map, Set};
-use crate::engine::saved::upgrade::Upgrade;
 use crate::plan::identity::meaning::meaning_with;
 use crate::plan::identity::placements::Placement;
 use crate::plan::identity::stable_names::StableNames;
 use crate::plan::parts::{EdgeId, QueryId};
-use crate::plan::patterns::paths::SharedThresholds;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 use crate::state::results::reported_absence::AbsenceCodec;
 use crate::time::beginnings::{Cohort, cohort_of};
-use crate::time::watermarks::Watermarks;
-use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
+use sardonyx_index::bytes::{Malformed, Read};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
-
-const MAGIC: &[u8; 8] = b"SDXPLAN5";
-/// Format 4 has the same layout, but no placement has optional tests.
-const MAGIC_WITHOUT_OPTIONAL_TESTS: &[u8; 8] = b"SDXPLAN4";
-/// Format 3 has no placements.
-const MAGIC_UNPLACED: &[u8; 8] = b"SDXPLAN3";
-/// Format 2 also lacks the names of quiet groups.
-const MAGIC_WITHOUT_QUIET: &[u8; 8] = b"SDXPLAN2";
-/// The same layout, but the stable names of edges include thresholds.
-const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXPLAN1";
 
 /// Why a join runs in the one serial bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -144,23 +133,6 @@ fn chain_keys(
     (!classes.is_empty()).then(|| (0..chain.steps.len()).map(key).collect())
 }
 
-/// The saved entry of one subscription in a plan.
-#[derive(Default)]
-struct PlanEntry {
-    since: u64,
-    is_serial: bool,
-    /// The shortened stable names of the key's edges, for a single `JOIN` or `FOLLOWED BY`.
-    key: Vec<u64>,
-    /// A hash of the id and the meaning, which finds the entry after a rewording. Zero in plans of release 0.3.0 and
-    /// earlier.
-    meaning: u128,
-    /// See [`NamedMember::names`].
-    quiet_names: Vec<u64>,
-    placement: Placement,
-}
-
-type PlanEntries = BTreeMap<[u8; 16], PlanEntry>;
-
 /// A subscription's key among the [`PlanEntries`], its [`PlanEntry::meaning`], and its entry in the former plan.
 type Recognised<'f> = ([u8; 16], u128, Option<&'f PlanEntry>);
 
@@ -184,31 +156,14 @@ fn recognise<'f>(population: &Population, former: &'f PlanEntries, may_change: b
     recognised
 }
 
-/// The stable names that releases without shared thresholds have stored (`engine/saved/upgrade.rs`).
-#[derive(Debug)]
-pub(super) struct LegacyNames {
-    pub(super) upgrade: Upgrade,
-    pub(super) names: PartNames,
-    edge_names: Map<EdgeId, u64>,
-}
-
-impl LegacyNames {
-    fn new(population: &Population) -> Option<LegacyNames> {
-        let upgrade = Upgrade::new(population, SharedThresholds::None)?;
-        let mut names = StableNames::new(&upgrade.legacy);
-        let edge_names = edge_names(&upgrade.legacy, &mut names);
-        Some(LegacyNames { names: PartNames::new(upgrade.legacy.parts(), &mut names), edge_names, upgrade })
-    }
-}
-
-fn edge_names(population: &Population, names: &mut StableNames<'_>) -> Map<EdgeId, u64> {
+pub(crate) fn edge_names(population: &Population, names: &mut StableNames<'_>) -> Map<EdgeId, u64> {
     population.parts().edges.iter().map(|(id, _)| (id, short_name(names.edge(id)))).collect()
 }
 
 /// The partitioning of one population. It is immutable, and routing and all buckets of a batch must use equal plans.
 #[derive(Debug)]
 pub struct PartitionPlan {
-    /// The encoded plan, to pass as `former` to the next [`PartitionPlan::new`].
+    /// The encoded plan, from which the next plan inherits.
     pub saved: Vec<u8>,
     /// The subscriptions in the serial bucket.
     pub serial: Vec<(Arc<str>, SerialReason)>,
@@ -216,13 +171,13 @@ pub struct PartitionPlan {
     /// and seen documents there.
     pub moved: Vec<Arc<str>>,
     pub(super) version: u64,
-    /// The last version that release 0.5.0 or earlier has planned, or zero. The joins up to it have no known beginning.
-    legacy_version: u64,
+    /// See [`SavedPlan::last_without_beginning`].
+    pub(crate) last_without_beginning: u64,
     /// The version of the newest subscription in any bucket.
     pub(super) newest_since: u64,
     /// The cohorts whose beginnings all buckets keep.
     pub(super) cohorts: Set<Cohort>,
-    pub(super) names: PartNames,
+    pub(crate) names: PartNames,
     pub(super) quiet_names: QuietNames,
     pub(super) components: StreamComponents,
     /// The stream sets of the queries that have deadlines.
@@ -231,25 +186,22 @@ pub struct PartitionPlan {
     /// Index 0 is for the hash buckets, and 1 for the serial bucket, as in `populations`.
     key_plans: [KeyPlan; 2],
     populations: [OnceLock<Population>; 2],
-    legacy: OnceLock<Option<LegacyNames>>,
+    pub(super) converter: Arc<dyn RecordConverter>,
     absence_codec: OnceLock<AbsenceCodec>,
 }
 
 impl PartitionPlan {
-    /// Plans a population as the successor of `former`. `may_change` says that subscriptions can change later. Without
-    /// a former plan, `lost_plans` bounds the number of earlier plans, whose tuples become garbage.
+    /// Plans a population as the successor of `former`. `may_change` says that subscriptions can change later.
     ///
     /// # Errors
-    /// If `former` is not a saved plan.
-    pub fn new(
+    /// If `former` does not fit its subscriptions.
+    pub(crate) fn new(
         population: Arc<Population>,
-        former: Option<&[u8]>,
+        former: SavedPlan,
         may_change: bool,
-        lost_plans: u64,
+        converter: Arc<dyn RecordConverter>,
     ) -> Read<PartitionPlan> {
-        let has_legacy_names = former.is_some_and(|saved| saved.starts_with(MAGIC_AS_WRITTEN));
-        let (former_version, legacy_version, former) =
-            former.map(decode).transpose()?.unwrap_or((lost_plans + 1, 0, PlanEntries::new()));
+        let SavedPlan { version: former_version, last_without_beginning, entries: former } = former;
         let recognised = recognise(&population, &former, may_change);
         let placement = |number| Some(recognised[&population.subscriptions()[number].id].2?.placement.clone());
         let population = population.with_placements(placement).map_or(population, Arc::new);
@@ -257,11 +209,6 @@ impl PartitionPlan {
         let mut version = former_version.max(population.version() + 1);
         let mut names = StableNames::new(&population);
         let edge_names = edge_names(&population, &mut names);
-        let legacy = OnceLock::new();
-        let legacy_name = |query: QueryId, edge: EdgeId| match legacy.get_or_init(|| LegacyNames::new(&population)) {
-            Some(legacy) => legacy.edge_names[&legacy.upgrade.edge(query, edge)],
-            None => edge_names[&edge],
-        };
         let streams = StreamUse::of(&population);
         let (mut serial, mut moved, mut placed) = (Vec::new(), Vec::new(), Vec::new());
         let (mut quiet_members, mut cohorts) = (Vec::new(), Set::default());
@@ -269,7 +216,8 @@ impl PartitionPlan {
             let (identity, meaning, before) = recognised[&subscription.id];
             let is_chain = subscription.steps.len() > 1;
             let name = |query, edge| {
-                if population.is_placed(subscription) { edge_names[&edge] } else { legacy_name(query, edge) }
+                let is_unplaced = !population.is_placed(subscription);
+                is_unplaced.then(|| converter.key_name(&population, query, edge)).flatten().unwrap_or(edge_names[&edge])
             };
             let chain = is_chain.then(|| chain_keys(&population, subscription, name)).flatten();
             let reason = streams.reason(&population, subscription, !is_chain || chain.is_some());
@@ -303,10 +251,7 @@ impl PartitionPlan {
             let mut key = Vec::new();
             let keys = if subscription.steps.len() == 1 && last.left.is_some() && !last.has_deadlines() {
                 let named = |entry: &PlanEntry| -> Read<Vec<EdgeId>> {
-                    let name = |edge: EdgeId| {
-                        if has_legacy_names { legacy_name(subscription.last_step(), edge) } else { edge_names[&edge] }
-                    };
-                    let edges = last.edges.iter().copied().filter(|edge| entry.key.contains(&name(*edge)));
+                    let edges = last.edges.iter().copied().filter(|edge| entry.key.contains(&edge_names[edge]));
                     Some(edges.collect::<Vec<_>>())
                         .filter(|edges| edges.len() == entry.key.len())
                         .ok_or(Malformed("the saved join plan has a key that its subscription lacks"))
@@ -334,13 +279,14 @@ impl PartitionPlan {
         }
         let queries = population.queries().iter().map(|(_, query)| query);
         let timed_sets = queries.filter(|query| query.key.has_timers()).map(|query| query.stream_set).collect();
+        let saved = SavedPlan { version, last_without_beginning, entries };
         Ok(PartitionPlan {
-            saved: encode(version, legacy_version, &entries),
+            saved: saved.encode(),
             serial,
             moved,
             version,
-            legacy_version,
-            newest_since: entries.values().map(|entry| entry.since).max().unwrap_or(0),
+            last_without_beginning,
+            newest_since: saved.entries.values().map(|entry| entry.since).max().unwrap_or(0),
             cohorts,
             names: PartNames::new(population.parts(), &mut names),
             quiet_names,
@@ -349,7 +295,7 @@ impl PartitionPlan {
             population: population.clone(),
             key_plans,
             populations: Default::default(),
-            legacy,
+            converter,
             absence_codec: OnceLock::new(),
         })
     }
@@ -357,20 +303,6 @@ impl PartitionPlan {
     /// The subscriptions with their inherited placements. Documents must be extracted with this population.
     pub fn population(&self) -> &Population {
         &self.population
-    }
-
-    /// Restores watermarks from the `clock` and `watermarks` of a batch summary. Release 0.3.0 and earlier stored only
-    /// the clock.
-    ///
-    /// # Errors
-    /// If the bytes are malformed.
-    pub fn watermarks(&self, lateness: i64, clock: Option<i64>, saved: Option<&[u8]>) -> Read<Watermarks> {
-        Watermarks::restore(lateness, clock, saved, self.population.stream_sets(), self.legacy_version)
-    }
-
-    /// Returns `None` if the population has no thresholds.
-    pub(super) fn legacy(&self) -> Option<&LegacyNames> {
-        self.legacy.get_or_init(|| LegacyNames::new(&self.population)).as_ref()
     }
 
     pub(super) fn absence_codec(&self) -> &AbsenceCodec {
@@ -420,67 +352,4 @@ impl PartitionPlan {
         sample().filter(is_live).map(<[u8]>::len).sum::<usize>() as f64
             / sample().map(<[u8]>::len).sum::<usize>().max(1) as f64
     }
-}
-
-fn identity(subscription: &Subscription) -> [u8; 16] {
-    let mut writer = Writer::default();
-    writer.block(subscription.id.as_bytes());
-    writer.block(subscription.query.as_bytes());
-    writer.option(subscription.stream.as_deref().map(str::as_bytes), Writer::block);
-    for (prefix, uri) in subscription.namespaces.iter() {
-        writer.block(prefix.as_bytes());
-        writer.block(uri.as_bytes());
-    }
-    xxh3_128(&writer.bytes).to_le_bytes()
-}
-
-fn encode(version: u64, legacy_version: u64, entries: &PlanEntries) -> Vec<u8> {
-    let mut writer = Writer { bytes: MAGIC.to_vec() };
-    writer.write_u64(version);
-    writer.length(entries.len());
-    for (identity, entry) in entries {
-        writer.bytes.extend(identity);
-        writer.write_u64(entry.since);
-        writer.bytes.push(u8::from(entry.is_serial));
-        writer.length(entry.key.len());
-        entry.key.iter().for_each(|name| writer.write_u64(*name));
-    }
-    entries.values().for_each(|entry| writer.bytes.extend(entry.meaning.to_le_bytes()));
-    for entry in entries.values() {
-        writer.length(entry.quiet_names.len());
-        entry.quiet_names.iter().for_each(|name| writer.write_u64(*name));
-    }
-    writer.write_u64(legacy_version);
-    entries.values().for_each(|entry| writer.block(&entry.placement.encode(&[])));
-    writer.bytes
-}
-
-fn decode(bytes: &[u8]) -> Read<(u64, u64, PlanEntries)> {
-    const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
-    let mut reader = Reader::new(
-        [MAGIC, MAGIC_WITHOUT_OPTIONAL_TESTS, MAGIC_UNPLACED, MAGIC_WITHOUT_QUIET, MAGIC_AS_WRITTEN]
-            .iter()
-            .find_map(|magic| bytes.strip_prefix(*magic))
-            .ok_or(FOREIGN)?,
-    );
-    let version = reader.read_u64()?;
-    let mut entries = reader.list(|reader| {
-        let identity: [u8; 16] = reader.take(16)?.try_into().map_err(|_| FOREIGN)?;
-        let (since, is_serial) = (reader.read_u64()?, reader.take(1)?[0] != 0);
-        Ok((identity, PlanEntry { since, is_serial, key: reader.list(Reader::read_u64)?, ..PlanEntry::default() }))
-    })?;
-    if !reader.is_empty() {
-        for (_, entry) in &mut entries {
-            entry.meaning = u128::from_le_bytes(reader.take(16)?.try_into().map_err(|_| FOREIGN)?);
-        }
-    }
-    let has_placements = bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_WITHOUT_OPTIONAL_TESTS);
-    for (_, entry) in entries.iter_mut().filter(|_| has_placements || bytes.starts_with(MAGIC_UNPLACED)) {
-        entry.quiet_names = reader.list(Reader::read_u64)?;
-    }
-    let legacy_version = if reader.is_empty() { version } else { reader.read_u64()? };
-    for (_, entry) in entries.iter_mut().filter(|_| has_placements) {
-        entry.placement = Placement::decode(reader.block()?)?.0;
-    }
-    Ok((version, legacy_version, entries.into_iter().collect()))
 }

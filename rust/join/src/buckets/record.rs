@@ -6,20 +6,18 @@
 //!
 //! Parts of the plan are written as shortened stable names, so any later population can read a record.
 
-use super::plan::{LegacyNames, PartitionPlan};
+use super::plan::PartitionPlan;
 use super::{Map, Set};
 use crate::engine::saved::witnesses::{read_text, write_text};
 use crate::extract::witnesses::Binding;
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::{OperandId, Parts, Reading, SourceId};
-use crate::plan::patterns::verbatim::VERBATIM_MARK;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::tuple::{BlockRoot, NOT_POSTED, Tuple, TupleCell};
-use crate::state::tuples::values::key_text;
 use crate::time::MOMENTS;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
@@ -96,7 +94,7 @@ impl NameTable {
 
 /// Maps the ids of a population's parts to short names, and back.
 #[derive(Debug)]
-pub(super) struct PartNames {
+pub(crate) struct PartNames {
     sources: NameTable,
     pattern_nodes: NameTable,
     operands: NameTable,
@@ -105,7 +103,7 @@ pub(super) struct PartNames {
 }
 
 impl PartNames {
-    pub(super) fn new(parts: &Parts, names: &mut StableNames<'_>) -> PartNames {
+    pub(crate) fn new(parts: &Parts, names: &mut StableNames<'_>) -> PartNames {
         let step_lists = parts.operands.iter().filter(|(_, operand)| {
             operand.reading == Reading::Members(0) && parts.pattern_nodes[operand.pattern_node].absolute_path.is_none()
         });
@@ -119,6 +117,15 @@ impl PartNames {
 
     pub(super) fn source(&self, id: SourceId) -> u64 {
         self.sources.names[&id]
+    }
+
+    /// The source that the record of a tuple names.
+    pub(crate) fn source_of(&self, record: &[u8]) -> Option<SourceId> {
+        self.sources.ids.get(&word(record, 1)).copied()
+    }
+
+    pub(crate) fn has_pattern_node(&self, name: u64) -> bool {
+        self.pattern_nodes.ids.contains_key(&name)
     }
 
     pub(super) fn operand(&self, id: OperandId) -> u64 {
@@ -194,12 +201,8 @@ fn skip_root(reader: &mut Reader<'_>) -> Read<()> {
 }
 
 /// The source of a tuple's record, unless the population no longer has it.
-pub(super) fn source(plan: &PartitionPlan, record: &[u8]) -> Option<SourceId> {
-    let name = word(record, 1);
-    plan.names.sources.ids.get(&name).copied().or_else(|| {
-        let LegacyNames { upgrade, names, .. } = plan.legacy()?;
-        upgrade.stored_sources(plan.population(), *names.sources.ids.get(&name)?, is_of_total(record)).next()
-    })
+pub(crate) fn source(plan: &PartitionPlan, record: &[u8]) -> Option<SourceId> {
+    plan.names.source_of(record).or_else(|| plan.converter.source(plan, record))
 }
 
 /// Returns a reader that is positioned at the bindings of a tuple.
@@ -214,7 +217,7 @@ fn at_bindings(record: &[u8]) -> Read<Reader<'_>> {
 }
 
 /// Returns the operand's name and the value's key for each cell of a tuple. A note has no cells.
-pub(super) fn cells(record: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
+pub(crate) fn cells(record: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
     let at_cells = |record| {
         let mut reader = at_bindings(record).ok()?;
         let bindings = reader.length().ok()?;
@@ -229,27 +232,11 @@ pub(super) fn cells(record: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
     all.filter(|(name, _)| ![SINCE, LATE, UNCERTAIN].contains(name))
 }
 
-/// Whether a legacy tuple belongs to a total. The keys of totals are verbatim values, which the releases that wrote
-/// such records for other joins did not have.
-pub(super) fn is_of_total(record: &[u8]) -> bool {
-    cells(record).any(|(_, key)| key_text(key).is_some_and(|text| text.starts_with(VERBATIM_MARK)))
-}
-
-/// Returns the legacy names if a tuple comes from a release whose stable names included thresholds.
-pub(super) fn legacy_names<'p>(plan: &'p PartitionPlan, record: &[u8]) -> Read<Option<&'p LegacyNames>> {
-    if !plan.population().has_thresholds() {
-        return Ok(None);
-    }
+/// Returns the name of the pattern node of each binding of a tuple.
+pub(crate) fn bound_nodes(record: &[u8]) -> Read<impl Iterator<Item = u64>> {
     let mut reader = at_bindings(record)?;
-    for _ in 0..reader.length()? {
-        let name = word(reader.take(BINDING_BYTES)?, 0);
-        if !plan.names.pattern_nodes.ids.contains_key(&name)
-            && let Some(legacy) = plan.legacy().filter(|legacy| legacy.names.pattern_nodes.ids.contains_key(&name))
-        {
-            return Ok(Some(legacy));
-        }
-    }
-    Ok(None)
+    let count = reader.length()?;
+    Ok(reader.take(count * BINDING_BYTES)?.chunks(BINDING_BYTES).map(|binding| word(binding, 0)))
 }
 
 /// Whether a record can still affect an answer.
@@ -284,8 +271,8 @@ pub(super) fn write_sighting(seen: &mut Vec<u8>, sighting: Sighting) {
     seen.extend([sighting.digest, sighting.version].into_iter().flat_map(u64::to_le_bytes));
 }
 
-/// Reads a note that begins with [`seen`] of a document; `None` for any other record. Releases up to 0.3.0 wrote no
-/// digest, and releases up to 0.5.0 no version.
+/// Reads a note that begins with [`seen`] of a document; `None` for any other record. A note may end before its
+/// digest or its version.
 pub(super) fn sighting(record: &[u8], seen: &[u8]) -> Option<Sighting> {
     let mut reader = Reader::new(record.strip_prefix(seen)?);
     let digest = reader.read_u64().unwrap_or(UNKNOWN_CONTENT);
@@ -293,7 +280,7 @@ pub(super) fn sighting(record: &[u8], seen: &[u8]) -> Option<Sighting> {
 }
 
 /// Returns the stream set in an `Emitted`, `Floor` or `Absence` note, which follows a 16-byte id, a timestamp or
-/// nothing. Release 0.3.0 and earlier wrote none.
+/// nothing. A note may end before it.
 pub(super) fn stream_set(note: &[u8]) -> Option<StreamSetId> {
     let position = match kind(note) {
         Some(NoteKind::Emitted) => 2,
@@ -369,7 +356,7 @@ pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
 }
 
 /// Decodes a live record into a tuple, which the caller must store or discard.
-pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Population, state: &mut State) -> Read<Tuple> {
+pub(crate) fn read_tuple(record: &[u8], names: &PartNames, population: &Population, state: &mut State) -> Read<Tuple> {
     let mut reader = Reader::new(record);
     let (_until, source, version) = (reader.read_i64()?, names.sources.ids[&reader.read_u64()?], reader.read_u64()?);
     let (mut stored_roots, mut latest) = (SmallVec::<[_; 1]>::new(), i64::MIN);
@@ -410,4 +397,11 @@ pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
     let tuple = Tuple { since, ..state.restored_tuple(population, source, version, latest, roots, bindings, cells) };
     state.uncertain.extend(is_uncertain.then_some(tuple.serial));
     Ok(tuple)
+}
+
+/// Gives a tuple from [`read_tuple`] the serial that it has among the loaded tuples.
+pub(crate) fn set_serial(state: &mut State, tuple: &mut Tuple, serial: u64) {
+    if state.uncertain.remove(&std::mem::replace(&mut tuple.serial, serial)) {
+        state.uncertain.insert(serial);
+    }
 }

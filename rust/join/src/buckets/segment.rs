@@ -20,9 +20,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
-const MAGIC: &[u8; 8] = b"SDXSEGM2";
-/// The same layout, but the stable names in all records include thresholds. Merging copies such records unchanged.
-const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXSEGM1";
+pub(crate) const MAGIC: &[u8; 8] = b"SDXSEGM2";
 /// Four words: the numbers of pairs and of tuples, the latest expiry, and the timestamp of the latest seen document.
 const FOOTER_BYTES: usize = 32;
 const KEYS_PER_SLOT: usize = 4;
@@ -67,16 +65,11 @@ impl std::fmt::Debug for Segment {
 }
 
 impl Segment {
-    /// Reads only the magic string and the footer. Other methods trust the content, so compare [`Segment::checksum`]
-    /// after a transfer.
-    ///
-    /// # Errors
-    /// If the bytes have another format.
-    pub fn new(bytes: SharedBytes) -> Read<Segment> {
+    /// Reads only the footer, after checking that the bytes begin with `magic`.
+    pub(crate) fn new(bytes: SharedBytes, magic: &[u8; 8]) -> Read<Segment> {
         const FOREIGN: Malformed = Malformed("a segment of join state is damaged, or from a newer release of Sardonyx");
         let all = (*bytes).as_ref();
-        let is_known = all.starts_with(MAGIC) || all.starts_with(MAGIC_AS_WRITTEN);
-        let end = all.len().checked_sub(FOOTER_BYTES).filter(|_| is_known).ok_or(FOREIGN)?;
+        let end = all.len().checked_sub(FOOTER_BYTES).filter(|_| all.starts_with(magic)).ok_or(FOREIGN)?;
         let [pairs, tuples, until, latest_seen] = [0, 1, 2, 3].map(|index| word(&all[end..], index));
         let pairs = usize::try_from(pairs).ok().filter(|pairs| (1..end).contains(pairs)).ok_or(FOREIGN)?;
         let slots = pairs.div_ceil(KEYS_PER_SLOT);

@@ -6,6 +6,7 @@
 //! tuple has too many keys to list. It is stored without a key, is loaded for every key, and itself loads everything.
 
 use super::alarms::{Alarms, PartitionKey, alarm_record};
+use super::conversion::RecordLoader;
 use super::deferred::{ALL_DEFERRED_KEY, StoredDeferred, held_until};
 use super::floors::Floors;
 use super::hot_keys::HotKeyCounter;
@@ -20,7 +21,6 @@ use super::segment::{Segment, SegmentWriter};
 use super::sets::{keep_new_steps, steps_cell};
 use super::timelines::{CertainTimelines, copy_entry_to_serial, names_of_moved};
 use super::{Map, Set, bucket_of};
-use crate::engine::saved::upgrade::{TupleMerger, upgrade_tuple};
 use crate::ids::TupleId;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
@@ -123,14 +123,10 @@ pub fn copy_to_serial(
         let is_wanted = record::source(plan, record).is_some_and(|source| sources.contains(&source));
         if is_wanted && record::is_live(plan, true, watermark, record) {
             let _sets = segment.load_sets(record, &mut state.values.sets)?;
-            let tuple = match record::source(plan, record).zip(record::legacy_names(plan, record)?) {
-                None => record::read_tuple(record, &plan.names, population, &mut state)?,
-                Some((source, legacy)) => {
-                    let read = record::read_tuple(record, &legacy.names, &legacy.upgrade.legacy, &mut state)?;
-                    let tuple = upgrade_tuple(&legacy.upgrade, population, &mut state, &read, source);
-                    state.discard(read);
-                    tuple
-                }
+            let tuple = if plan.converter.converts(plan, record)? {
+                plan.converter.read(plan, &mut state, record)?
+            } else {
+                record::read_tuple(record, &plan.names, population, &mut state)?
             };
             let (is_deferred, mut keys) =
                 (keys.contains(&ALL_DEFERRED_KEY), serial.index_keys(&(&tuple, &state.values)));
@@ -172,12 +168,14 @@ pub(super) struct Shard {
     /// Caches [`tuples_by_document`], so that a batch scans a key for twins only once.
     possible_twins: Map<Option<u64>, Map<(i64, u64), Locations>>,
     /// The loaded tuples by their `record_hash`, where records can have copies: in the serial bucket, or as partners
-    /// of deferred tuples. Legacy records are merged, and have no tuple id.
+    /// of deferred tuples. Converted records are merged, and have no tuple id.
     pub(super) loaded_hashes: Map<u128, Option<TupleId>>,
     /// In the serial bucket, the steps of the loaded partial matches, by [`record::tuple_hash`].
     loaded_steps: Map<u128, StepSet>,
-    /// Merges the tuples of earlier releases.
-    pub(super) merger: TupleMerger,
+    /// Created for the first record that must be converted (`conversion.rs`).
+    loader: Option<Box<dyn RecordLoader>>,
+    /// The serials of the converted tuples.
+    pub(super) converted: Set<u64>,
     /// Whether there are wide tuples to load, by role.
     pub(super) has_wide: [bool; 3],
     /// The memory needed to load all records, once a wide tuple has asked for them. Zero after they are loaded.
@@ -223,7 +221,8 @@ impl Shard {
             possible_twins: Map::default(),
             loaded_hashes: Map::default(),
             loaded_steps: Map::default(),
-            merger: TupleMerger::default(),
+            loader: None,
+            converted: Set::default(),
             has_wide,
             all_bytes,
             refused_bytes: refused,
@@ -395,36 +394,33 @@ impl Shard {
         loaded: &mut Vec<TupleId>,
     ) {
         let plan = &self.plan;
-        let record = |(number, offset): Location| self.segments[number].record(offset);
         for (number, location) in found.iter().copied().enumerate() {
-            let legacy = record::legacy_names(plan, record(location)).expect("a record of a verified segment");
-            let sets = self.segments[location.0].load_sets(record(location), &mut state.values.sets);
-            let read = sets.and_then(|_sets| match legacy {
-                None => record::read_tuple(record(location), &plan.names, population, state),
-                Some(legacy) => record::read_tuple(record(location), &legacy.names, &legacy.upgrade.legacy, state),
-            });
+            let segment = &self.segments[location.0];
+            let record = segment.record(location.1);
+            let _sets = segment.load_sets(record, &mut state.values.sets).expect("a record of a verified segment");
             self.loaded.insert(location);
-            let mut tuple = read.expect("a record of a verified segment");
+            let serial = self.loaded.len() as u64;
+            if plan.converter.converts(plan, record).expect("a record of a verified segment") {
+                let loader = self.loader.get_or_insert_with(|| plan.converter.clone().loader());
+                loaded.extend(
+                    loader.load(plan, population, state, record, serial).expect("a record of a verified segment"),
+                );
+                self.converted.insert(serial);
+                self.loaded_hashes.extend(hashes.get(number).map(|hash| (*hash, None)));
+                continue;
+            }
+            let mut tuple =
+                record::read_tuple(record, &plan.names, population, state).expect("a record of a verified segment");
             if self.is_serial()
-                && legacy.is_none()
                 && let Some(cell) = steps_cell(population.parts(), &tuple)
             {
-                let hash = record::tuple_hash(record(location)).expect("a record of a verified segment");
+                let hash = record::tuple_hash(record).expect("a record of a verified segment");
                 keep_new_steps(&mut tuple, cell, self.loaded_steps.entry(hash).or_default(), &mut state.values);
             }
-            if state.uncertain.remove(&std::mem::replace(&mut tuple.serial, self.loaded.len() as u64)) {
-                state.uncertain.insert(tuple.serial);
-            }
-            match legacy {
-                None => loaded.push(state.store_until(population, tuple, i64::MAX)),
-                Some(legacy) if record::is_of_total(record(location)) => {
-                    let source = record::source(plan, record(location)).expect("a live record");
-                    loaded.push(self.merger.store_unmerged(&legacy.upgrade, population, state, tuple, source));
-                }
-                Some(legacy) => self.merger.store_merged(&legacy.upgrade, population, state, tuple, i64::MAX),
-            }
-            let id = loaded.last().copied().filter(|_| legacy.is_none());
-            self.loaded_hashes.extend(hashes.get(number).map(|hash| (*hash, id)));
+            record::set_serial(state, &mut tuple, serial);
+            let id = state.store_until(population, tuple, i64::MAX);
+            loaded.push(id);
+            self.loaded_hashes.extend(hashes.get(number).map(|hash| (*hash, Some(id))));
         }
     }
 

@@ -162,7 +162,7 @@ impl NumberSet {
         Some(NumberSet::new(first as i64, last as i64, members))
     }
 
-    /// Reads a bitmap of release 0.5.0, whose lowest bit stands for `first`, a multiple of 64.
+    /// Reads a bitmap whose lowest bit stands for `first`, a multiple of 64.
     pub(crate) fn from_bitmap(first: u16, bits: &[u8]) -> Option<NumberSet> {
         let mut words = vec![0; usize::from(first) / WORD_BITS];
         words.extend(bits.as_chunks().0.iter().copied().map(u64::from_le_bytes));

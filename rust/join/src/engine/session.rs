@@ -9,7 +9,7 @@ use super::outcome::{Outcome, Warning};
 use super::prefetch::{PREFETCH_DOCUMENTS, prefetch_documents};
 use super::publish::{ExtractedDocument, OutputOptions, publish};
 use super::remarks::{ReadDocument, RemarkLog};
-use super::saved::state::{DroppedSubscriptions, RestoreError, restore, save};
+use super::saved::state::save;
 use crate::extract::witnesses::{PublishedDocument, Remarks, RootTexts, Witnesses, Zone, extract_witnesses};
 use crate::plan::population::{Population, Worker};
 use crate::plan::registration::registry::Joins;
@@ -449,18 +449,20 @@ impl Session {
         save(&engine, &population)
     }
 
-    /// Replaces the state with one from [`Self::save`], and gives the subscriptions their saved versions.
-    ///
-    /// # Errors
-    /// If the bytes are malformed. Nothing has changed then.
-    pub fn restore(&self, joins: &Joins, saved: &[u8]) -> Result<DroppedSubscriptions, RestoreError> {
+    /// Replaces the state with an empty one that `fill` has filled. It may also edit the population. If it fails,
+    /// nothing has changed.
+    pub(crate) fn replace_state<T, E>(
+        &self,
+        joins: &Joins,
+        fill: impl FnOnce(&mut Engine, &mut Population) -> Result<T, E>,
+    ) -> Result<T, E> {
         let mut engine = self.lock();
         let mut fresh = Engine::new(engine.state.settings.clone());
         let mut change = joins.change();
-        let dropped = restore(&mut fresh, change.next_mut(), saved)?;
+        let filled = fill(&mut fresh, change.next_mut())?;
         change.publish();
         *engine = fresh;
         self.update_statistics(&engine);
-        Ok(dropped)
+        Ok(filled)
     }
 }

@@ -7,7 +7,7 @@
 
 pub(crate) mod absences;
 pub mod budget;
-mod compile;
+pub(crate) mod compile;
 pub(crate) mod conditions;
 pub mod diagnostics;
 pub mod identity;

@@ -182,7 +182,7 @@ pub(crate) enum Reading {
     Verbatim(PathId),
     /// The measure with this number, which lists the variants of a test or the steps of a step group.
     ///
-    /// Release 0.5.0 stored both ends of such a list, so its tables and all step groups have a second measure.
+    /// Stored tuples may have only the two ends of such a list, so pattern tables and step groups have a second measure.
     Members(u32),
     /// The measure with this number, which belongs to an optional test (`variants/optional.rs`).
     Test(u32),

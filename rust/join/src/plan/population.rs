@@ -9,8 +9,7 @@ use super::pairs::set_trie::SetTrie;
 use super::pairs::step_groups::StepGroupId;
 use super::parts::{NO_PATH, OperandId, Parts, PatternNodeId, QueryId, SourceId};
 use super::patterns::bounds::Bound;
-use super::patterns::paths::PathId;
-use super::patterns::paths::{Paths, SharedThresholds};
+use super::patterns::paths::{PathId, Paths};
 use super::patterns::split::TestContext;
 use super::query::{Query, QueryKey, SubscriptionId};
 use super::quiet::groups::QuietGroups;
@@ -42,13 +41,12 @@ pub struct Worker {
 /// The streams that the readers of one stream publish, each with its number of publishers.
 pub(super) type PublishedStreams = BTreeMap<Arc<str>, u32>;
 
-/// What the blocks of new subscriptions share. The earlier levels reproduce the populations of earlier releases.
+/// What the blocks of new subscriptions share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sharing {
-    /// Only blocks that differ in thresholds share their nodes, and chains have no step groups.
+    /// Only blocks that differ in thresholds share their nodes, and chains have no step groups. So the stable names of a
+    /// subscription depend on no other subscription, as meanings and explanations require.
     Thresholds,
-    /// Blocks with conditions on the same fields share their nodes, as in release 0.6.0.
-    Structures,
     /// Blocks share their nodes whichever conditions they have.
     Conditions,
 }
@@ -68,8 +66,6 @@ pub struct Population {
     pub(super) histories: SharedMap<PathId, SkeletonHistory>,
     /// For each structure, the block that totals with a general `HAVING` keep whole (`compile/layouts.rs`).
     pub(super) whole_blocks: SharedMap<PathId, PathId>,
-    /// For each structure of release 0.6.0, the path that a subscription has kept in its place, or else itself.
-    pub(crate) first_structures: SharedMap<PathId, PathId>,
     /// For each structure, how many earlier steps of chains have been kept out of step groups.
     pub(super) separate_steps: SharedMap<StepGroupId, u8>,
     pub(super) queries: SharedSlab<Query>,
@@ -145,7 +141,6 @@ impl Population {
             sharing: Sharing::Thresholds,
             histories: SharedMap::default(),
             whole_blocks: SharedMap::default(),
-            first_structures: SharedMap::default(),
             separate_steps: SharedMap::default(),
             queries: SharedSlab::default(),
             query_ids: SharedMap::default(),
@@ -179,14 +174,9 @@ impl Population {
 
     /// Creates an empty population that leaves thresholds in their paths, for subscriptions that were accepted before.
     pub(crate) fn as_written(cost_limit: u64) -> Population {
-        Population::with_shared_thresholds(SharedThresholds::None, cost_limit)
-    }
-
-    pub(crate) fn with_shared_thresholds(shared_thresholds: SharedThresholds, cost_limit: u64) -> Population {
-        Population {
-            paths: Paths::with_shared_thresholds(shared_thresholds),
-            ..Population::new(QueryLimits::STORED, cost_limit)
-        }
+        let mut written = Population::new(QueryLimits::STORED, cost_limit);
+        written.paths.keeps_thresholds = true;
+        written
     }
 
     /// Returns the same subscriptions with their thresholds in the paths, for callers that cannot handle bounds.
@@ -227,7 +217,7 @@ impl Population {
         }
     }
 
-    /// Given the bounds of a block in a pattern table of release 0.5.0, returns the number of its entry.
+    /// Given the bounds of a block in a pattern table (`patterns/split.rs`), returns the number of its entry.
     pub(crate) fn entry_number(&self, bounds: &[Bound]) -> Option<i64> {
         let is_table = |operand| self.parts.variants.tests.get(operand).is_some_and(|test| !test.entries.is_empty());
         bounds.iter().find(|bound| is_table(&bound.dimension.operand)).map(|bound| bound.min)
@@ -248,6 +238,10 @@ impl Population {
 
     pub(crate) fn paths(&self) -> &Paths {
         &self.paths
+    }
+
+    pub(crate) fn paths_mut(&mut self) -> &mut Paths {
+        &mut self.paths
     }
 
     pub fn queries(&self) -> &SharedSlab<Query> {

@@ -30,8 +30,8 @@ pub struct QueryKey {
     pub window: i64,
     /// The lower bound of the window, which may be negative. `JOIN` ignores it.
     pub min_gap: i64,
-    /// The lower bound that goes into the stable name. It differs from `min_gap` because release 0.4.0 kept the bound
-    /// of a step that is reflexive only through the equalities of earlier steps.
+    /// The lower bound that goes into the stable name. Unlike `min_gap`, it stays as written
+    /// for a step that is reflexive only through the equalities of earlier steps.
     pub(super) named_min_gap: i64,
     /// Whether this is an absence or a look-back whose blocks select the same nodes and key, like two heartbeats.
     pub(crate) is_reflexive: bool,

@@ -1,6 +1,6 @@
 //! A join subscription before and after it is compiled.
 
-use super::patterns::split::SplitLevel;
+use super::compile::layouts::BlockSplitter;
 use super::quiet::classes::QuietId;
 use crate::collections::persistent::IdList;
 use blake2::digest::consts::U16;
@@ -75,27 +75,33 @@ pub(crate) enum BlockLayout {
     /// The paths have optional tests. `choices` has an entry for each conjunct, and `numbers` has the places of the
     /// conditions among the tests and their variants (`variants/optional.rs`).
     Open { choices: Vec<Choice>, numbers: Vec<u32> },
-    /// The subscription was restored from release 0.6.0. `levels` has an entry for each path with constants, and
-    /// `numbers` has the variant of each test.
-    Split { levels: Vec<SplitLevel>, numbers: Vec<u32> },
-    /// The subscription was restored from the pattern tables of release 0.5.0.
-    Tables(Vec<TablePlace>),
+    /// The tests are part of the structures, as a restored `splitter` divides them. `numbers` has the variant of each
+    /// test, and is `None` for the entries of pattern tables (`patterns/split.rs`). No new subscription gets this layout.
+    Split { splitter: Arc<dyn BlockSplitter>, numbers: Option<Vec<u32>> },
 }
 
 impl BlockLayout {
-    /// The numbers that compiling the blocks has assigned, in that order.
-    pub(crate) fn numbers(&self) -> &[u32] {
+    /// The numbers that compiling the blocks has assigned, in that order, if the layout records them.
+    pub(crate) fn numbers(&self) -> Option<&[u32]> {
         match self {
-            BlockLayout::Open { numbers, .. } | BlockLayout::Split { numbers, .. } => numbers,
-            BlockLayout::Whole | BlockLayout::Tables(_) => &[],
+            BlockLayout::Whole => None,
+            BlockLayout::Open { numbers, .. } => Some(numbers),
+            BlockLayout::Split { numbers, .. } => numbers.as_deref(),
         }
+    }
+
+    /// The same division of the blocks, to be numbered again. Returns `None` if the layout records no numbers.
+    pub(crate) fn unnumbered(&self) -> Option<BlockLayout> {
+        self.numbers().map(|_| self.clone().with_numbers(Vec::new()))
     }
 
     pub(crate) fn with_numbers(self, numbers: Vec<u32>) -> BlockLayout {
         match self {
             BlockLayout::Open { choices, .. } => BlockLayout::Open { choices, numbers },
-            BlockLayout::Split { levels, .. } => BlockLayout::Split { levels, numbers },
-            BlockLayout::Whole | BlockLayout::Tables(_) => self,
+            BlockLayout::Split { splitter, numbers: Some(_) } => {
+                BlockLayout::Split { splitter, numbers: Some(numbers) }
+            }
+            BlockLayout::Whole | BlockLayout::Split { numbers: None, .. } => self,
         }
     }
 }
@@ -111,13 +117,6 @@ pub(crate) enum Choice {
     Variant,
     /// One test for all fields that have none of their own.
     Remainder,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TablePlace {
-    pub(crate) block: usize,
-    pub(crate) table: u64,
-    pub(crate) number: i64,
 }
 
 /// A registered join. Matching is done by the shared queries in `steps`, and the subscription adds what is individual:

@@ -98,8 +98,8 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     /// `key` has all key values of a total, as one verbatim value.
     fn owns_total(&self, key: &str) -> bool;
 
-    /// Whether a tuple comes from a release that stored a separate tuple for each threshold.
-    fn is_upgraded(&self, tuple: &Tuple) -> bool;
+    /// Whether a tuple was stored for single thresholds, and so has their bounds in place of its true measures.
+    fn has_bounds_as_measures(&self, tuple: &Tuple) -> bool;
 
     /// Whether this batch evaluates the total of `key` at `time`.
     fn evaluates_total(&self, set: StreamSetId, key: &str, time: i64) -> bool;

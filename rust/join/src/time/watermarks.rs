@@ -104,15 +104,13 @@ pub struct Watermarks {
     moving: Vec<u32>,
     /// The clock and the time that a restored stream set starts with.
     restored: BTreeMap<StreamSetId, (i64, i64)>,
-    /// The clock of a restored state from a release with a single watermark. All stream sets start there.
-    legacy_clock: Option<i64>,
     pub(crate) beginnings: Beginnings,
 }
 
 impl Watermarks {
     pub(crate) fn new(lateness: i64) -> Watermarks {
         let (slots, sets, positions, progress, pending, moving, restored) = Default::default();
-        let (streams, fingerprint, legacy_clock) = (vec![StreamTime::new(None); 2], 0, None);
+        let (streams, fingerprint) = (vec![StreamTime::new(None); 2], 0);
         Watermarks {
             lateness,
             streams,
@@ -125,7 +123,6 @@ impl Watermarks {
             pending,
             moving,
             restored,
-            legacy_clock,
             beginnings: Beginnings::default(),
         }
     }
@@ -256,13 +253,13 @@ impl Watermarks {
     pub(crate) fn sync_with(&mut self, stream_sets: &StreamSets) {
         let mut known = std::mem::take(&mut self.restored);
         known.extend(self.sets.drain(..).map(|set| (set.id, (set.clock, set.time))));
-        let (all, legacy_clock) = (stream_sets.sorted(), self.legacy_clock.take().map(|clock| (clock, clock)));
+        let all = stream_sets.sorted();
         self.streams.iter_mut().for_each(|stream| (stream.readers, stream.followers) = Default::default());
         self.positions = all.iter().map(|(id, _)| *id).zip(0..).collect();
         for (id, set) in &all {
             let slot = |read: &StreamSelector| read.clone().map_or(ALL_STREAMS, |name| self.add_stream(name));
             let streams: SmallVec<[StreamSlot; 2]> = set.streams.iter().map(slot).collect();
-            let (clock, time) = known.get(id).copied().or(legacy_clock).unwrap_or((NEVER, NEVER));
+            let (clock, time) = known.get(id).copied().unwrap_or((NEVER, NEVER));
             self.sets.push(StreamSetTime {
                 id: *id,
                 origins: streams.to_vec(),
@@ -289,7 +286,7 @@ impl Watermarks {
         }
         (self.pending, self.moving, self.fingerprint) = (Vec::new(), Vec::new(), stream_sets.fingerprint());
         self.apply_progress();
-        for set in self.sets.iter_mut().filter(|set| legacy_clock.is_none() && !known.contains_key(&set.id)) {
+        for set in self.sets.iter_mut().filter(|set| !known.contains_key(&set.id)) {
             set.time = set.clock.min(set.hold);
         }
         (0..self.streams.len()).for_each(|slot| self.update_reader_times(slot));
@@ -501,43 +498,32 @@ impl Watermarks {
         writer
     }
 
-    /// Restores the overall `clock` and the bytes of [`Self::save`]. Without those bytes, all stream sets start at
-    /// `clock`. Release 0.5.0 and earlier saved no beginnings, so their joins, which have at most `version`, count as
-    /// having always run.
+    /// Restores the overall `clock` and the bytes of [`Self::save`].
     ///
     /// # Errors
     /// If the bytes are malformed.
     pub(crate) fn restore(
         lateness: i64,
         clock: Option<i64>,
-        saved: Option<&[u8]>,
+        saved: &[u8],
         stream_sets: &StreamSets,
-        version: u64,
     ) -> bytes::Read<Watermarks> {
-        let (mut watermarks, mut lacks_beginnings) = (Watermarks::new(lateness), clock.is_some());
+        let (mut watermarks, mut reader) = (Watermarks::new(lateness), Reader::new(saved));
         watermarks.streams[ALL_STREAMS].clock = clock.unwrap_or(NEVER);
-        match saved.filter(|saved| !saved.is_empty()).map(Reader::new) {
-            None => watermarks.legacy_clock = clock,
-            Some(mut reader) => {
-                for (name, clock) in reader.list(|reader| Ok((reader.text()?, reader.read_i64()?)))? {
-                    let slot = watermarks.add_stream(name.into());
-                    watermarks.streams[slot].clock = clock;
-                }
-                let sets = reader.list(|reader| Ok((reader.read_u64()?, (reader.read_i64()?, reader.read_i64()?))))?;
-                watermarks.restored = sets.into_iter().collect();
-                watermarks.progress = reader.list(|reader| {
-                    let stream = reader.option(Reader::text)?.map(Arc::from);
-                    Ok(Progress { stream, time: reader.read_i64()?, holds: reader.take(1)?[0] != 0 })
-                })?;
-                if !reader.is_empty() {
-                    (watermarks.beginnings, lacks_beginnings) = (Beginnings::read(&mut reader)?, false);
-                }
+        if !reader.is_empty() {
+            for (name, clock) in reader.list(|reader| Ok((reader.text()?, reader.read_i64()?)))? {
+                let slot = watermarks.add_stream(name.into());
+                watermarks.streams[slot].clock = clock;
             }
+            let sets = reader.list(|reader| Ok((reader.read_u64()?, (reader.read_i64()?, reader.read_i64()?))))?;
+            watermarks.restored = sets.into_iter().collect();
+            watermarks.progress = reader.list(|reader| {
+                let stream = reader.option(Reader::text)?.map(Arc::from);
+                Ok(Progress { stream, time: reader.read_i64()?, holds: reader.take(1)?[0] != 0 })
+            })?;
+            watermarks.beginnings = Beginnings::read(&mut reader)?;
         }
         watermarks.sync_with(stream_sets);
-        if lacks_beginnings {
-            watermarks.sets.iter().for_each(|set| watermarks.beginnings.record((set.id, version), i64::MIN));
-        }
         Ok(watermarks)
     }
 }

@@ -100,7 +100,6 @@ struct Explained {
     access: Vec<String>,
     evaluation: Option<&'static str>,
     candidate: bool,
-    stream_matched: bool,
     clauses: Vec<(Clause, Vec<MatchedNode>)>,
 }
 
@@ -144,7 +143,6 @@ fn explain_filter(
             (_, None) => None,
         },
         candidate: inverted.is_candidate(segment, document, *row),
-        stream_matched,
         clauses: clauses
             .into_iter()
             .map(|clause| {
@@ -173,7 +171,6 @@ impl Explained {
         dict.set_item("access", &self.access)?;
         dict.set_item("evaluation", self.evaluation)?;
         dict.set_item("candidate", self.candidate)?;
-        dict.set_item("stream_matched", self.stream_matched)?;
         let clauses = PyList::empty(py);
         for (clause, nodes) in &self.clauses {
             let entry = PyDict::new(py);

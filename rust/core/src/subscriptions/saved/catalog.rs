@@ -154,7 +154,7 @@ pub(super) fn placements(catalog: &[u8]) -> Read<IndexPlacements> {
     if blocks.is_empty() {
         return Ok(IndexPlacements::default());
     }
-    IndexPlacements::read(FrameReader(Reader::new(&decompress(blocks.block()?)?)).bytes()?)
+    sardonyx_join::upgrade::index_placements(FrameReader(Reader::new(&decompress(blocks.block()?)?)).bytes()?)
 }
 
 fn decompress(frame: &[u8]) -> Read<Vec<u8>> {

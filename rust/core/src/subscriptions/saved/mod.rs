@@ -34,8 +34,6 @@ pub struct Loading {
     pub verify: bool,
     /// Compile the filters again even if their layout is current, as a later release will.
     pub recompile: bool,
-    /// What the blocks of joins share.
-    pub sharing: sardonyx_join::Sharing,
 }
 
 /// The file that subscriptions were loaded from.
@@ -82,7 +80,7 @@ impl Subscriptions {
         }
         let origin = Origin { content_hash: file.content_hash(), format: file.format(), recompiled };
         let (others, schema) = read_others(&file).map_err(damaged)?;
-        let placements = read_placements(&file, loading.sharing).map_err(damaged)?;
+        let placements = read_placements(&file).map_err(damaged)?;
         if compiling.schema.is_none() && !schema.is_empty() {
             compiling.schema = Some(Arc::new(Schema::decode(&schema).map_err(damaged)?));
         }
@@ -93,7 +91,7 @@ impl Subscriptions {
         } else {
             sardonyx_index::Population::open(file)?
         };
-        opened.compile_others(others, placements, loading.sharing, cost_limit).map_err(refused)?;
+        opened.compile_others(others, placements, cost_limit).map_err(refused)?;
         Ok((opened, origin))
     }
 
@@ -101,13 +99,13 @@ impl Subscriptions {
         &mut self,
         others: Entries,
         mut placements: IndexPlacements,
-        sharing: sardonyx_join::Sharing,
         cost_limit: u64,
     ) -> Result<(), String> {
         let limits = QueryLimits::STORED;
         let mut plans = Vec::new();
         // In the file's order: logged witnesses refer to parts of joins by the numbers that this order gives them.
-        let mut joins = sardonyx_join::Population::new(limits, cost_limit).with_sharing(sharing);
+        let mut joins =
+            sardonyx_join::Population::new(limits, cost_limit).with_sharing(sardonyx_join::Sharing::Conditions);
         for Entry { id, query, stream, context } in others.entries {
             let context = &others.contexts[context];
             let parsing = xquery::parser::StaticContext { namespaces: &context.pairs(), limits };
@@ -144,9 +142,8 @@ fn read_others(file: &IndexFile) -> Read<(Entries, Vec<u8>)> {
     }
 }
 
-/// An earlier level of sharing must reproduce the placements of an earlier release, so it ignores the saved placements.
-fn read_placements(file: &IndexFile, sharing: sardonyx_join::Sharing) -> Read<IndexPlacements> {
-    if sharing != sardonyx_join::Sharing::Conditions || Legacy::new(file.format(), file.bytes()).is_some() {
+fn read_placements(file: &IndexFile) -> Read<IndexPlacements> {
+    if Legacy::new(file.format(), file.bytes()).is_some() {
         return Ok(IndexPlacements::default());
     }
     catalog::placements(file.catalog()?)

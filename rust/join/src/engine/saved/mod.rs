@@ -1,6 +1,6 @@
-//! The stored formats of the join state and of witnesses, and the conversion of data from earlier releases.
+//! The stored formats of the join state and of witnesses.
 
-pub(super) mod state;
+pub(crate) mod restore;
+pub(crate) mod state;
 mod texts;
-pub mod upgrade;
 pub mod witnesses;

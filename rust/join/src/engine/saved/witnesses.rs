@@ -13,7 +13,7 @@ use crate::plan::scratch::RootText;
 use crate::state::admission::UNKNOWN_CONTENT;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 
-/// The digest follows the witnesses, except in release 0.3.0 and earlier.
+/// The digest follows the witnesses, except in the parcels of buckets.
 const DIGEST_BYTES: usize = 8;
 /// Appended to the list of unsearched pattern nodes to announce that doubts follow the witnesses.
 const HAS_DOUBTS: u32 = u32::MAX;

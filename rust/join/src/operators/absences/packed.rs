@@ -16,7 +16,7 @@ use crate::plan::population::Population;
 use crate::plan::scratch::RootText;
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::tuple::{BlockRoot, NOT_POSTED, Tuple, TupleCell};
-use crate::state::tuples::values::SET_TAG;
+use crate::state::tuples::values::{SET_TAG, Values};
 use sardonyx_index::bytes::{Malformed, Read, Reader};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -211,6 +211,26 @@ impl PackedWatches {
 }
 
 impl AbsenceOperator<'_> {
+    /// Replaces each value of a packed tuple for whose key `replacement` acquires another value.
+    pub(crate) fn replace_packed_values(&mut self, replacement: impl Fn(&mut Values, &[u8]) -> Option<ValueId>) {
+        let packed = self.watches.by_id.iter().filter(|(_, watch)| !watch.packed.is_empty());
+        for id in packed.map(|(id, _)| id).collect::<Vec<WatchId>>() {
+            let (values, bytes) = (&mut self.state.values, &self.watches.by_id[id].packed);
+            let replaced: Vec<Option<ValueId>> =
+                FlatTuple::from_packed(bytes).cells.iter().map(|cell| replacement(values, cell.key)).collect();
+            if replaced.iter().any(Option::is_some) {
+                let mut flat = self.watches.packed.remove(id, bytes);
+                for (cell, value) in flat.cells.iter_mut().zip(&replaced) {
+                    cell.key = value.map_or(cell.key, |value| values.key(value));
+                }
+                let bytes = self.watches.packed.add(id, &flat, &values.sets);
+                drop(flat);
+                self.watches.by_id[id].packed = bytes;
+            }
+            replaced.into_iter().flatten().for_each(|value| values.release(value));
+        }
+    }
+
     /// Packs the left tuple of a watch that is its only user, if the state is large. Buckets do not pack, since they
     /// store tuples themselves. Late requests are not packed, since unpacking would give them postings.
     pub(super) fn pack(&mut self, id: WatchId) {

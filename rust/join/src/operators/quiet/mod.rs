@@ -16,7 +16,7 @@
 //! arrival choose the result.
 //!
 //! Results are normally recorded once for a whole quiet group (`log.rs`). A subscription has separate bursts
-//! (`burst.rs`) from a state of release 0.4.0 or of another group, if its group exceeds a budget, and where a long
+//! (`burst.rs`) from a saved state that has them or has another group, if its group exceeds a budget, and where a long
 //! timeline would cost more. A notification is released only if neither kind of record suppresses it.
 //!
 //! # Why a suppressed result restarts the period

@@ -185,8 +185,7 @@ impl TotalOperator<'_> {
                 if !query.references.written_paths.is_empty() {
                     return query.references.variants.iter().find_map(|id| find(variant_subject(population, *id)));
                 }
-                let written = self.totals.legacy_subjects.entry(found.query);
-                written.or_insert_with(|| LossSubjects::as_written(population, total)).find(key, find)
+                self.totals.loss_aliases.as_mut()?.of(population, total).find(key, find)
             });
             let Some(loss) = loss else { continue };
             found.uncertainty = Some(Uncertainty::UnreadInput);

@@ -5,23 +5,24 @@
 //! total as uncertain, and adds a failure that calls it incomplete.
 
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::parts::SourceKind;
+use crate::plan::parts::{QueryId, SourceKind};
 use crate::plan::patterns::verbatim::{encode_verbatim, verbatim_texts};
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
-use crate::plan::totals::groupings::{Grouping, Groupings};
+use crate::plan::totals::groupings::Grouping;
 use crate::state::tuples::values::value_key;
 use crate::state::uncertainty::possible_losses::{PossibleLoss, pattern_node_subject, stream_subject, value_subject};
+use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
-pub(super) struct LossSubjects {
+pub(crate) struct LossSubjects {
     /// The subjects of the grouping itself, its pattern nodes and its stream.
     for_all_keys: Vec<u64>,
     key_names: Vec<StableName>,
 }
 
 impl LossSubjects {
-    pub(super) fn of(population: &Population, grouping: &Grouping) -> LossSubjects {
+    pub(crate) fn of(population: &Population, grouping: &Grouping) -> LossSubjects {
         let (nodes, mut names) = (grouping.any_query(population).right.nodes.iter(), StableNames::new(population));
         let mut for_all_keys: Vec<u64> = nodes.map(|node| pattern_node_subject(&names.pattern_node(*node))).collect();
         for_all_keys.push(grouping.loss_subject(population));
@@ -35,18 +36,9 @@ impl LossSubjects {
         }
     }
 
-    /// Returns the subjects that release 0.3.0 used for a total. Its stable names included the thresholds of the block.
-    /// For a general `HAVING`, returns the subject of release 0.4.0, which included the window.
-    pub(super) fn as_written(population: &Population, total: &Subscription) -> LossSubjects {
-        let key = &population.queries()[total.last_step()].key;
-        if let Some(general) = key.total.as_deref().filter(|_| key.having().is_some()) {
-            let name = StableNames::new(population).series_of_window(general);
-            return LossSubjects { for_all_keys: vec![pattern_node_subject(&name)], key_names: Vec::new() };
-        }
-        let mut written = Population::as_written(population.cost_limit());
-        let registered = written.add(total.registration()).ok().and_then(|()| written.find(&total.id));
-        let grouping = registered.and_then(|subscription| Groupings::of_query(&written, subscription.last_step()));
-        grouping.map(|grouping| LossSubjects::of(&written, grouping)).unwrap_or_default()
+    /// One subject, which affects all keys.
+    pub(crate) fn of_name(name: &StableName) -> LossSubjects {
+        LossSubjects { for_all_keys: vec![pattern_node_subject(name)], key_names: Vec::new() }
     }
 
     /// Returns a loss that may affect the series with the verbatim `key`. `find` looks up one subject.
@@ -55,6 +47,31 @@ impl LossSubjects {
         let values = values.map(|(name, text)| find(value_subject(name, &value_key(&encode_verbatim([text])))));
         // A lost document of this key has recorded every value of the key, so all must be found.
         self.for_all_keys.iter().copied().find_map(&find).or_else(|| values.reduce(Option::and).flatten())
+    }
+}
+
+/// Computes further subjects under which the stored losses of a total may be recorded.
+pub(crate) type AliasRule = fn(&Population, &Subscription) -> LossSubjects;
+
+/// Caches an [`AliasRule`] for the queries of one population version. A subject is a hash that includes the lost key,
+/// so stored losses cannot be renamed.
+#[derive(Debug)]
+pub(crate) struct LossAliases {
+    rule: AliasRule,
+    by_query: BTreeMap<QueryId, LossSubjects>,
+}
+
+impl LossAliases {
+    pub(crate) fn new(rule: AliasRule) -> LossAliases {
+        LossAliases { rule, by_query: BTreeMap::new() }
+    }
+
+    pub(super) fn of(&mut self, population: &Population, total: &Subscription) -> &LossSubjects {
+        self.by_query.entry(total.last_step()).or_insert_with(|| (self.rule)(population, total))
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.by_query.clear();
     }
 }
 

@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 /// The document and node that a row comes from: the root for `count()`, and otherwise the aggregated node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RowOrigin {
-    pub(super) id: Arc<str>,
-    pub(super) stream: Option<Arc<str>>,
-    pub(super) node: NodeId,
+pub(crate) struct RowOrigin {
+    pub(crate) id: Arc<str>,
+    pub(crate) stream: Option<Arc<str>>,
+    pub(crate) node: NodeId,
 }
 
 impl RowOrigin {
@@ -33,17 +33,17 @@ impl RowOrigin {
 
 /// A value that a document adds to a series.
 #[derive(Clone, Debug)]
-pub(super) struct SeriesRow {
+pub(crate) struct SeriesRow {
     /// The population version with which the document was extracted.
-    pub(super) version: u64,
-    pub(super) value: SeriesValue,
+    pub(crate) version: u64,
+    pub(crate) value: SeriesValue,
     /// The column for a general `HAVING`, and otherwise zero.
-    pub(super) column: u8,
+    pub(crate) column: u8,
     /// `None` if the block has no thresholds.
-    pub(super) measures: Option<Box<RowMeasures>>,
+    pub(crate) measures: Option<Box<RowMeasures>>,
     /// `None` for a row that was taken back out of a series, which keeps origins only for the roots of a general
     /// `HAVING`.
-    pub(super) origin: Option<RowOrigin>,
+    pub(crate) origin: Option<RowOrigin>,
 }
 
 impl SeriesRow {
@@ -62,14 +62,14 @@ impl SeriesRow {
 /// The rows of one series and timestamp. `TotalState` keeps them until the watermark passes, because more rows may
 /// arrive until then.
 #[derive(Debug, Default)]
-pub(super) struct Moment {
-    pub(super) rows: Vec<SeriesRow>,
+pub(crate) struct Moment {
+    pub(crate) rows: Vec<SeriesRow>,
     /// The conditions that an advance has reported, sorted.
-    pub(super) reported: Vec<TotalCondition>,
+    pub(crate) reported: Vec<TotalCondition>,
     /// Whether the series contains the rows.
-    pub(super) is_appended: bool,
+    pub(crate) is_appended: bool,
     /// Whether the moment was created behind the watermark. Its rows then count for later totals, but trigger none.
-    pub(super) is_past: bool,
+    pub(crate) is_past: bool,
 }
 
 /// The size of a moment without its rows, in a B-tree whose nodes are half full.
@@ -83,7 +83,7 @@ impl Moment {
 
     /// Sorts the rows by document, and keeps one for each node and column: nested roots can share the aggregated node,
     /// and a document can come again for newer subscriptions.
-    pub(super) fn normalise(&mut self) {
+    pub(crate) fn normalise(&mut self) {
         self.rows.sort_by(|a, b| (&a.origin, a.column).cmp(&(&b.origin, b.column)));
         self.rows.dedup_by(|next, kept| {
             let is_same = next.origin.is_some() && (&next.origin, next.column) == (&kept.origin, kept.column);

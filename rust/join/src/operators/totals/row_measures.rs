@@ -4,7 +4,6 @@
 //! its root, and counts only for the totals whose bounds those measures reach.
 
 use crate::collections::number_sets::SetPool;
-use crate::plan::patterns::bounds::FORMER_MAX_BOUNDS;
 use crate::plan::patterns::measures::Measure;
 use crate::plan::totals::block_bounds::BlockBounds;
 use sardonyx_index::bytes::{Read, Reader, Writer};
@@ -13,7 +12,7 @@ use smallvec::{SmallVec, smallvec};
 /// The measures of the root of a total's block, by their numbers. All further measures are [`Measure::NONE`], and the
 /// last stored one never is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RootMeasures(SmallVec<[Measure; 2]>);
+pub(crate) struct RootMeasures(SmallVec<[Measure; 2]>);
 
 impl FromIterator<Measure> for RootMeasures {
     fn from_iter<I: IntoIterator<Item = Measure>>(measures: I) -> RootMeasures {
@@ -57,15 +56,12 @@ impl RootMeasures {
     }
 }
 
-/// Up to release 0.6.0, the first byte of saved measures that contain a set. Otherwise it says whether they are exact.
-const WITH_SETS: u8 = 2;
-
 /// The measures of one value. The value counts if any of its roots passes all bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct RowMeasures {
+pub(crate) struct RowMeasures {
     /// There is usually one root, but nested roots can share the aggregated node.
     per_root: SmallVec<[RootMeasures; 1]>,
-    /// Whether the value counts only for bounds that equal the measures. Release 0.3.0 stored a copy of the value for
+    /// Whether the value counts only for bounds that equal the measures. A restored series may have a copy of the value for
     /// each threshold, and each total must count just its own copy.
     is_exact: bool,
 }
@@ -75,7 +71,11 @@ impl RowMeasures {
         RowMeasures { per_root: smallvec![measures], is_exact: false }
     }
 
-    pub(super) fn exactly(bounds: &BlockBounds) -> RowMeasures {
+    pub(crate) fn new(per_root: Vec<RootMeasures>, is_exact: bool) -> RowMeasures {
+        RowMeasures { per_root: per_root.into_iter().collect(), is_exact }
+    }
+
+    pub(crate) fn exactly(bounds: &BlockBounds) -> RowMeasures {
         let measures = bounds.as_slice().iter().copied().map(Measure::UpTo).collect();
         RowMeasures { per_root: smallvec![measures], is_exact: true }
     }
@@ -153,16 +153,6 @@ impl RowMeasures {
     pub(super) fn read(reader: &mut Reader<'_>, sets: &SetPool) -> Read<RowMeasures> {
         let is_exact = reader.take(1)?[0] != 0;
         let per_root = reader.list(|reader| reader.list(|reader| Measure::read(reader, sets)))?;
-        Ok(RowMeasures { is_exact, per_root: per_root.into_iter().map(RootMeasures::from_iter).collect() })
-    }
-
-    /// Reads the format of release 0.6.0 and earlier, which has the same number of measures for every root.
-    pub(super) fn read_padded(reader: &mut Reader<'_>, sets: &SetPool) -> Read<RowMeasures> {
-        let kind = reader.take(1)?[0];
-        let read = |reader: &mut Reader<'_>| {
-            if kind == WITH_SETS { Measure::read(reader, sets) } else { reader.read_i64().map(Measure::UpTo) }
-        };
-        let per_root = reader.list(|reader| (0..FORMER_MAX_BOUNDS).map(|_| read(reader)).collect())?;
-        Ok(RowMeasures { is_exact: kind == 1, per_root: per_root.into_iter().collect() })
+        Ok(RowMeasures::new(per_root.into_iter().map(RootMeasures::from_iter).collect(), is_exact))
     }
 }

@@ -159,8 +159,8 @@ impl DocumentRows {
         let node = tuple.bindings[cell.map_or(0, |cell| cell.binding as usize)].node;
         let origin = Some(RowOrigin { id: document.id.clone(), stream: document.stream.clone(), node });
         let row_measures = grouping.has_bounds().then(|| {
-            let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
-            Box::new(if is_upgraded {
+            let is_exact = state.partition.as_ref().is_some_and(|partition| partition.has_bounds_as_measures(tuple));
+            Box::new(if is_exact {
                 RowMeasures::exactly(&measures.limits())
             } else {
                 RowMeasures::up_to(measures.clone())

@@ -8,10 +8,8 @@ use super::moment::{Moment, RowOrigin, SeriesRow};
 use super::row_measures::RowMeasures;
 use super::series::SeriesValue;
 use super::state::{SeriesId, TotalState, moments_of};
-use super::upgrade::LegacySeries;
 use crate::collections::number_sets::SetPool;
 use crate::plan::identity::stable_names::StableName;
-use crate::plan::patterns::bounds::FORMER_MAX_BOUNDS;
 use crate::plan::population::Population;
 use crate::plan::totals::amount::{Amount, Decimal};
 use crate::plan::totals::block_bounds::BlockBounds;
@@ -29,45 +27,20 @@ const APPENDED: u8 = 1;
 const PAST: u8 = 2;
 const DISORDER: Malformed = Malformed("the values of a total are out of order");
 
-/// How the measures of values and the bounds of conditions are encoded.
-#[derive(Clone, Copy)]
-pub(super) enum BoundsFormat {
-    /// Each value and condition says how many it has.
-    Listed,
-    /// Up to release 0.6.0, a path with thresholds or tests gave all of them the same number.
-    Padded,
-    /// Up to release 0.6.0, any other path gave them none.
-    Absent,
-}
-
 /// The properties of a grouping that decide which fields are encoded. They are not stored, since the grouping's name
 /// implies them.
 #[derive(Clone, Copy)]
-pub(super) struct SeriesFormat<'c> {
-    pub(super) aggregate: Aggregate,
-    pub(super) bounds: BoundsFormat,
-    pub(super) columns: Option<&'c Columns>,
+struct SeriesFormat<'c> {
+    aggregate: Aggregate,
+    columns: Option<&'c Columns>,
 }
 
 /// The key of a series, its values and its moments, each with its timestamp.
-pub(super) type SavedSeries<'r> = (&'r str, Vec<(i64, SeriesRow)>, Vec<(i64, Moment)>);
+pub(crate) type SavedSeries<'r> = (&'r str, Vec<(i64, SeriesRow)>, Vec<(i64, Moment)>);
 
 impl SeriesFormat<'_> {
-    pub(super) fn of(grouping: &Grouping) -> SeriesFormat<'_> {
-        SeriesFormat {
-            aggregate: grouping.key.aggregate,
-            bounds: BoundsFormat::Listed,
-            columns: grouping.key.columns.as_deref(),
-        }
-    }
-
-    /// The format in which release 0.6.0 and earlier have saved the series of a grouping.
-    pub(super) fn former<'g>(population: &Population, grouping: &'g Grouping) -> SeriesFormat<'g> {
-        let root = &population.parts().pattern_nodes[grouping.any_query(population).right.nodes[0]];
-        let path = population.paths().get(root.key.path);
-        let has_measures = !path.thresholds.is_empty() || !path.tests.is_empty();
-        let bounds = if has_measures { BoundsFormat::Padded } else { BoundsFormat::Absent };
-        SeriesFormat { bounds, ..SeriesFormat::of(grouping) }
+    fn of(grouping: &Grouping) -> SeriesFormat<'_> {
+        SeriesFormat { aggregate: grouping.key.aggregate, columns: grouping.key.columns.as_deref() }
     }
 
     /// Writes a row without its origin.
@@ -98,21 +71,8 @@ impl SeriesFormat<'_> {
                 SeriesValue::Number(Decimal::read(reader)?)
             }
         };
-        let measures = match self.bounds {
-            BoundsFormat::Listed => reader.option(|reader| RowMeasures::read(reader, sets))?,
-            BoundsFormat::Padded => Some(RowMeasures::read_padded(reader, sets)?),
-            BoundsFormat::Absent => None,
-        };
+        let measures = reader.option(|reader| RowMeasures::read(reader, sets))?;
         Ok(SeriesRow { version, value, column, measures: measures.map(Box::new), origin: None })
-    }
-
-    fn read_bounds(self, reader: &mut Reader<'_>) -> Read<BlockBounds> {
-        let bounds = match self.bounds {
-            BoundsFormat::Listed => reader.list(Reader::read_i64)?,
-            BoundsFormat::Padded => (0..FORMER_MAX_BOUNDS).map(|_| reader.read_i64()).collect::<Read<_>>()?,
-            BoundsFormat::Absent => Vec::new(),
-        };
-        Ok(BlockBounds::new(&bounds))
     }
 
     fn write_moment(self, writer: &mut Writer, moment: &Moment) {
@@ -147,14 +107,14 @@ impl SeriesFormat<'_> {
                 window,
                 since,
                 min_total: least,
-                bounds: self.read_bounds(reader)?,
+                bounds: BlockBounds::new(&reader.list(Reader::read_i64)?),
                 having_digest: if self.columns.is_some() { reader.read_u64()? } else { 0 },
             })
         })?;
         Ok(Moment { rows, reported, is_appended: flags & APPENDED != 0, is_past: flags & PAST != 0 })
     }
 
-    pub(super) fn read_series<'r>(self, reader: &mut Reader<'r>, sets: &SetPool) -> Read<SavedSeries<'r>> {
+    fn read_series<'r>(self, reader: &mut Reader<'r>, sets: &SetPool) -> Read<SavedSeries<'r>> {
         let key = reader.text()?;
         let values = reader.list(|reader| {
             let (time, row) = (reader.read_i64()?, self.read_value(reader, sets)?);
@@ -176,6 +136,11 @@ fn write_origin(writer: &mut Writer, origin: &RowOrigin) {
 fn read_origin(reader: &mut Reader<'_>) -> Read<RowOrigin> {
     let (id, stream) = (reader.text()?.into(), reader.option(Reader::text)?.map(Arc::from));
     Ok(RowOrigin { id, stream, node: reader.read_u32()? })
+}
+
+pub(crate) fn groupings_by_name(population: &Population) -> BTreeMap<StableName, &Arc<Grouping>> {
+    let sources = population.parts().sources.iter().filter_map(|(id, _)| Groupings::of_source(population, id));
+    sources.flat_map(Groupings::iter).map(|grouping| (grouping.stable_name(population), grouping)).collect()
 }
 
 impl TotalState {
@@ -214,36 +179,31 @@ impl TotalState {
         }
     }
 
-    /// Decodes [`Self::save`] into an empty state. Unknown groupings go to `legacy`, which keeps the series of earlier releases
-    /// and drops the rest. `is_former` says that release 0.6.0 or an earlier one has saved the state.
-    pub(crate) fn restore<'p>(
+    /// Decodes [`Self::save`] into an empty state. The series of unknown groupings are dropped.
+    pub(crate) fn restore(
         &mut self,
-        population: &'p Population,
+        population: &Population,
         reader: &mut Reader<'_>,
-        mut legacy: LegacySeries<'p>,
-        is_former: bool,
         sets: &SetPool,
         timers: &mut Timers,
     ) -> Read<()> {
-        let sources = population.parts().sources.iter().filter_map(|(id, _)| Groupings::of_source(population, id));
-        let named = sources.flat_map(Groupings::iter).map(|grouping| (grouping.stable_name(population), grouping));
-        let by_name: BTreeMap<StableName, &Arc<Grouping>> = named.collect();
+        let by_name = groupings_by_name(population);
         while !reader.is_empty() {
             let (name, mut block) = (reader.take(size_of::<StableName>())?, Reader::new(reader.block()?));
-            let Some(grouping) = by_name.get(name) else {
-                legacy.read(population, name, &mut block)?;
-                continue;
-            };
-            let format =
-                if is_former { SeriesFormat::former(population, grouping) } else { SeriesFormat::of(grouping) };
+            let Some(grouping) = by_name.get(name) else { continue };
             while !block.is_empty() {
-                self.add_series(grouping, format.read_series(&mut block, sets)?, timers)?;
+                self.add_series(grouping, SeriesFormat::of(grouping).read_series(&mut block, sets)?, timers)?;
             }
         }
-        legacy.merge(|grouping, series| self.add_series(grouping, series, timers))
+        Ok(())
     }
 
-    fn add_series(&mut self, grouping: &Arc<Grouping>, saved: SavedSeries<'_>, timers: &mut Timers) -> Read<()> {
+    pub(crate) fn add_series(
+        &mut self,
+        grouping: &Arc<Grouping>,
+        saved: SavedSeries<'_>,
+        timers: &mut Timers,
+    ) -> Read<()> {
         let (key, values, moments) = saved;
         let id = self.find_or_add_series(grouping, key);
         for (time, row) in values {

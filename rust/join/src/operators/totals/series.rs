@@ -18,7 +18,7 @@ use sardonyx_query::syntax::xscl::ast::Aggregate;
 use std::ops::Range;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum SeriesValue {
+pub(crate) enum SeriesValue {
     /// A root, for `count()`.
     Root,
     /// A string-value, for `count(distinct v)`.

@@ -5,12 +5,11 @@
 //! the watermark passes, because an earlier row may still arrive. Such a row *reopens* the later moments. Finally,
 //! values that have left all windows are *trimmed*.
 
-use super::losses::LossSubjects;
+use super::losses::LossAliases;
 use super::moment::{MOMENT_BYTES, Moment, SeriesRow};
 use super::series::Series;
 use super::table::ColumnTable;
 use crate::collections::slab::Slab;
-use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
 use crate::plan::registration::change_log::{LogPosition, QueryChange};
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -78,8 +77,8 @@ pub(crate) struct TotalState {
     pub(super) departed: BTreeMap<(SeriesId, i64), Moment>,
     expiry: StreamSetQueues<(i64, SeriesId)>,
     hasher: RandomState,
-    /// A cache of the subjects under which release 0.3.0 recorded the possible losses of each query.
-    pub(super) legacy_subjects: HashMap<QueryId, LossSubjects, FixedState>,
+    /// Set if the state has possible losses from stored data.
+    pub(crate) loss_aliases: Option<LossAliases>,
     /// The population version at the last `sync_with`.
     version: u64,
     log_position: LogPosition,
@@ -121,7 +120,7 @@ impl TotalState {
         if std::mem::replace(&mut self.version, population.version()) == population.version() {
             return;
         }
-        self.legacy_subjects = HashMap::default();
+        self.loss_aliases.iter_mut().for_each(LossAliases::clear);
         let group_of = |QueryChange { key, .. }: &QueryChange| {
             self.group_ids.get(&GroupingKey::new(key.right, key.total.as_ref()?))
         };

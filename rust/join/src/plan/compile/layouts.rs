@@ -1,7 +1,7 @@
 //! Divides the paths of a subscription into structures and optional tests (`plan/variants/optional.rs`).
 //!
 //! The division decides under which names the state stores the nodes, so a subscription keeps its *layout* until it is
-//! replaced. `choices.rs` chooses the layout of a new subscription, and `former_layouts.rs` has those of earlier releases.
+//! replaced. `choices.rs` chooses the layout of a new subscription, and a restored one may bring a [`BlockSplitter`].
 
 use super::choices::{SkeletonHistory, test_key};
 use super::queries::ReducedBlocks;
@@ -15,6 +15,32 @@ use crate::plan::variants::optional::{TestKey, TestedCondition};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::StaticContext;
 use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+/// By the numbers of their block and of their node in it.
+pub(crate) type SplitPaths = BTreeMap<(usize, usize), SplitPath>;
+
+/// Divides the blocks of one restored subscription in the way in which its nodes are stored.
+pub(crate) trait BlockSplitter: Debug + Send + Sync {
+    /// It may reorder the nodes of the blocks.
+    fn split(
+        &self,
+        paths: &mut Paths,
+        blocks: &mut ReducedBlocks<'_>,
+        context: &StaticContext<'_>,
+    ) -> Result<SplitPaths, XPathError>;
+
+    /// The bytes that stand for this splitter in a saved placement.
+    fn encode(&self) -> Vec<u8>;
+}
+
+impl PartialEq for dyn BlockSplitter {
+    fn eq(&self, other: &Self) -> bool {
+        self.encode() == other.encode()
+    }
+}
+
+impl Eq for dyn BlockSplitter {}
 
 /// A path whose conditions have become optional tests of its structure.
 #[derive(Debug)]
@@ -35,7 +61,7 @@ pub(super) struct OpenPath {
 #[derive(Debug, Default)]
 pub(super) struct SharedPaths {
     pub(super) open: BTreeMap<(usize, usize), OpenPath>,
-    pub(super) split: BTreeMap<(usize, usize), SplitPath>,
+    pub(super) split: SplitPaths,
     pub(super) layout: BlockLayout,
 }
 
@@ -62,9 +88,10 @@ impl Population {
         match (layout, self.sharing) {
             (Some(BlockLayout::Open { choices, .. }), _) => self.open_blocks(blocks, choices, context),
             (None, Sharing::Conditions) => self.open_blocks(blocks, &[], context),
-            (Some(BlockLayout::Split { levels, .. }), _) => self.split_blocks(blocks, levels, context),
-            (None, Sharing::Structures) => self.split_blocks(blocks, &[], context),
-            (Some(BlockLayout::Tables(places)), _) => self.split_table_entries(blocks, places, context),
+            (Some(layout @ BlockLayout::Split { splitter, .. }), _) => {
+                let split = splitter.split(&mut self.paths, blocks, context)?;
+                Ok(SharedPaths { split, layout: layout.clone(), ..SharedPaths::default() })
+            }
             (Some(BlockLayout::Whole), Sharing::Conditions) => {
                 for (_, node) in blocks.shareable_nodes() {
                     self.record_whole_path(blocks, node, context)?;
@@ -81,7 +108,7 @@ impl Population {
         saved: &[Choice],
         context: &StaticContext<'_>,
     ) -> Result<SharedPaths, XPathError> {
-        let is_sorted = self.sort_blocks(blocks, CompiledPath::has_predicates, context)?;
+        let is_sorted = blocks.sort_branches(&mut self.paths, CompiledPath::has_predicates, context)?;
         let is_restored = !saved.is_empty();
         let mut saved = saved.iter().copied();
         let mut shared = SharedPaths::default();
@@ -229,39 +256,41 @@ impl Population {
         }
         Ok(Some(OpenPath { structure, bounds, conditions, written, parameters }))
     }
+}
 
+impl ReducedBlocks<'_> {
     /// Sorts the branches of each block in which a branch `has_conditions`, so that a saved layout fits every wording of
     /// the same join. Returns whether there was such a block.
-    pub(super) fn sort_blocks(
+    pub(crate) fn sort_branches(
         &mut self,
-        blocks: &mut ReducedBlocks<'_>,
+        paths: &mut Paths,
         has_conditions: fn(&CompiledPath) -> bool,
         context: &StaticContext<'_>,
     ) -> Result<bool, XPathError> {
         let mut is_sorted = false;
-        for block in blocks.reduced.iter_mut().filter(|block| block.nodes.len() > 2 && blocks.query.total.is_none()) {
-            let paths = block.nodes[1..].iter().map(|node| Ok(self.paths.intern(&node.path, context)?.0));
-            let paths = paths.collect::<Result<Vec<PathId>, XPathError>>()?;
-            if paths.iter().any(|path| has_conditions(self.paths.get(*path))) {
-                self.sort_nodes(block, paths);
+        for block in self.reduced.iter_mut().filter(|block| block.nodes.len() > 2 && self.query.total.is_none()) {
+            let branches = block.nodes[1..].iter().map(|node| Ok(paths.intern(&node.path, context)?.0));
+            let branches = branches.collect::<Result<Vec<PathId>, XPathError>>()?;
+            if branches.iter().any(|path| has_conditions(paths.get(*path))) {
+                sort_nodes(paths, block, branches);
                 is_sorted = true;
             }
         }
         Ok(is_sorted)
     }
+}
 
-    /// `paths` are those of the nodes below the root.
-    fn sort_nodes(&self, block: &mut ReducedBlock, paths: Vec<PathId>) {
-        let mut keys: Vec<Vec<String>> = vec![Vec::new()];
-        for (node, path) in block.nodes[1..].iter().zip(paths) {
-            keys.push([&keys[node.parent.map_or(0, usize::from)][..], &[self.paths.full_text(path)]].concat());
-        }
-        let mut sorted: Vec<_> = (0_u16..).zip(std::mem::take(&mut block.nodes)).collect();
-        sorted.sort_by_key(|(former, _)| &keys[usize::from(*former)]);
-        let moved: BTreeMap<u16, u16> = sorted.iter().map(|(former, _)| *former).zip(0..).collect();
-        block.nodes = sorted.into_iter().map(|(_, node)| node).collect();
-        for position in block.nodes.iter_mut().map(|node| &mut node.parent).chain(&mut block.positions).flatten() {
-            *position = moved[position];
-        }
+/// `branches` are the paths of the nodes below the root.
+fn sort_nodes(paths: &Paths, block: &mut ReducedBlock, branches: Vec<PathId>) {
+    let mut keys: Vec<Vec<String>> = vec![Vec::new()];
+    for (node, path) in block.nodes[1..].iter().zip(branches) {
+        keys.push([&keys[node.parent.map_or(0, usize::from)][..], &[paths.full_text(path)]].concat());
+    }
+    let mut sorted: Vec<_> = (0_u16..).zip(std::mem::take(&mut block.nodes)).collect();
+    sorted.sort_by_key(|(former, _)| &keys[usize::from(*former)]);
+    let moved: BTreeMap<u16, u16> = sorted.iter().map(|(former, _)| *former).zip(0..).collect();
+    block.nodes = sorted.into_iter().map(|(_, node)| node).collect();
+    for position in block.nodes.iter_mut().map(|node| &mut node.parent).chain(&mut block.positions).flatten() {
+        *position = moved[position];
     }
 }

@@ -1,8 +1,7 @@
 //! Translates the syntax tree of a subscription into queries over shared parts. Start at `steps.rs`.
 
 pub(super) mod choices;
-mod former_layouts;
-mod layouts;
-pub(super) mod queries;
+pub(crate) mod layouts;
+pub(crate) mod queries;
 mod reflexive;
-mod steps;
+pub(crate) mod steps;

@@ -45,9 +45,9 @@ pub(crate) struct CompiledStep {
 }
 
 /// The blocks of one subscription, each reduced to its graph minor.
-pub(super) struct ReducedBlocks<'q> {
-    pub(super) query: &'q JoinQuery,
-    pub(super) reduced: Vec<ReducedBlock>,
+pub(crate) struct ReducedBlocks<'q> {
+    pub(crate) query: &'q JoinQuery,
+    pub(crate) reduced: Vec<ReducedBlock>,
     /// For each block and node, whether the node is compared or output.
     used: Vec<Vec<bool>>,
     pub(super) stream: Option<&'q Arc<str>>,
@@ -214,7 +214,7 @@ impl CompiledStep {
 }
 
 impl<'q> ReducedBlocks<'q> {
-    pub(super) fn new(query: &'q JoinQuery, stream: Option<&'q Arc<str>>) -> ReducedBlocks<'q> {
+    pub(crate) fn new(query: &'q JoinQuery, stream: Option<&'q Arc<str>>) -> ReducedBlocks<'q> {
         let mut used: Vec<Vec<bool>> = query.blocks.iter().map(|block| vec![false; block.nodes.len()]).collect();
         for at in query.operators.iter().flat_map(Operator::nodes).chain(outputs(query)) {
             used[usize::from(at.block)][usize::from(at.node)] = true;
@@ -227,13 +227,13 @@ impl<'q> ReducedBlocks<'q> {
         self.query.blocks[number].stream.as_deref().or(self.stream.map(|stream| &**stream))
     }
 
-    pub(super) fn has_general_having(&self) -> bool {
+    pub(crate) fn has_general_having(&self) -> bool {
         self.query.total.as_ref().is_some_and(|total| total.having.rising_total().is_none())
     }
 
     /// The nodes whose conditions can be shared, each with the number of its block and its position there. A series
     /// stores only the measures of the root.
-    pub(super) fn shareable_nodes(&self) -> impl Iterator<Item = ((usize, usize), &ReducedNode)> {
+    pub(crate) fn shareable_nodes(&self) -> impl Iterator<Item = ((usize, usize), &ReducedNode)> {
         let count = if self.query.total.is_some() { 1 } else { usize::MAX };
         self.reduced.iter().enumerate().flat_map(move |(number, block)| {
             block.nodes.iter().enumerate().take(count).map(move |(position, node)| ((number, position), node))
@@ -241,7 +241,7 @@ impl<'q> ReducedBlocks<'q> {
     }
 
     /// Interns the path of a node, without the thresholds that can become bounds.
-    pub(super) fn intern_path(
+    pub(crate) fn intern_path(
         &self,
         node: &ReducedNode,
         paths: &mut Paths,

@@ -15,7 +15,6 @@ use crate::plan::patterns::selectivity::selective_slots;
 use crate::plan::population::{Population, Sharing};
 use crate::plan::query::{PartReferences, QueryKey};
 use crate::plan::subscription::BlockLayout;
-use crate::plan::subscription::Registration;
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
 use sardonyx_query::syntax::xpath::error::XPathError;
@@ -24,25 +23,59 @@ use sardonyx_query::syntax::xscl::ast::{JoinQuery, NodeAt};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// How the earlier steps of a chain get their places in step groups.
+#[derive(Clone, Copy)]
+pub(crate) enum StepPlacing<'p> {
+    /// At these places. Any other step keeps separate partial matches.
+    Fixed(&'p [StepPlace]),
+    /// Beside the steps that have the same structure, when their chains are read in this way.
+    Grouped(&'p dyn ChainOutline),
+}
+
+/// What counts of a chain when its steps are compared with those of other chains.
+pub(crate) trait ChainOutline {
+    /// The paths of a block. Their letters outside string literals count.
+    fn texts<'t>(&self, population: &'t Population, block: &'t ReducedBlock, parts: &PartReferences) -> Vec<&'t str>;
+
+    /// The position by which a node counts. `needed` has the nodes that later steps read.
+    fn position(&self, at: NodeAt, needed: &[NodeAt]) -> NodeAt;
+}
+
+/// Leaves out the conditions that have become tests.
+struct WithoutTests;
+
+impl ChainOutline for WithoutTests {
+    fn texts<'t>(&self, population: &'t Population, _: &'t ReducedBlock, parts: &PartReferences) -> Vec<&'t str> {
+        let structure = |id: &PatternNodeId| &*population.paths.get(population.parts.pattern_nodes[*id].key.path).text;
+        parts.pattern_nodes.iter().map(structure).collect()
+    }
+
+    /// A condition may be a node of its block, so only the order of the needed nodes counts.
+    fn position(&self, at: NodeAt, needed: &[NodeAt]) -> NodeAt {
+        let earlier = needed.iter().filter(|other| other.block == at.block && (1..at.node).contains(&other.node));
+        if at.node > 0 { NodeAt { node: 1 + earlier.count() as u16, ..at } } else { at }
+    }
+}
+
+fn words_of(texts: Vec<&str>) -> String {
+    let unquoted = texts.into_iter().flat_map(|text| text.split(['\'', '"']).step_by(2)).flat_map(str::chars);
+    unquoted.filter(|character| character.is_alphabetic()).collect()
+}
+
 impl Population {
-    /// Compiles an accepted subscription again, and returns the parts of each step in the order of the text. Upgrades
-    /// use this to match the parts of two populations. The queries are acquired and never released, so call this only
-    /// on a private copy.
-    pub(crate) fn parts_of(&mut self, registration: &Registration) -> Vec<PartReferences> {
-        let Registration { parsed, stream, namespaces, .. } = registration;
-        let mut parts = Vec::new();
-        let layout = self.find(&registration.id).map(|known| known.layout.clone()).unwrap_or_default();
-        let step_places = self.find(&registration.id).map(|known| self.step_places(known)).unwrap_or_default();
-        let steps = self.compile_steps(
-            parsed,
-            stream.as_ref(),
-            namespaces,
-            Some(&layout),
-            Some(&step_places),
-            &mut |references| parts.push(references.clone()),
-        );
-        steps.expect("a query that was compiled before");
-        parts
+    /// How the steps of a new chain are placed.
+    pub(crate) fn step_placing(&self) -> StepPlacing<'static> {
+        match self.sharing {
+            Sharing::Thresholds => StepPlacing::Fixed(&[]),
+            Sharing::Conditions => StepPlacing::Grouped(&WithoutTests),
+        }
+    }
+
+    /// The context for the paths of a subscription. The parser has checked each path against the limits, but
+    /// concatenated paths may be longer.
+    pub(crate) fn path_context<'n>(&self, namespaces: &'n [(&'n str, &'n str)]) -> StaticContext<'n> {
+        let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
+        StaticContext { namespaces, ignore_namespaces: false, limits }
     }
 
     /// Interns a step as a member of a group.
@@ -72,17 +105,6 @@ impl Population {
         texts
     }
 
-    /// Returns the letters outside the string literals of a block's paths. Release 0.6.0 included those of the tests.
-    fn words_of_paths(&self, block: &ReducedBlock, references: &PartReferences) -> String {
-        let structure = |id: &PatternNodeId| &*self.paths.get(self.parts.pattern_nodes[*id].key.path).text;
-        let texts: Vec<&str> = match self.sharing {
-            Sharing::Conditions => references.pattern_nodes.iter().map(structure).collect(),
-            Sharing::Thresholds | Sharing::Structures => block.nodes.iter().map(|node| &*node.path).collect(),
-        };
-        let unquoted = texts.into_iter().flat_map(|text| text.split(['\'', '"']).step_by(2)).flat_map(str::chars);
-        unquoted.filter(|character| character.is_alphabetic()).collect()
-    }
-
     /// Hashes the common structure of a step group's steps. Their partial matches must have the same streams, outputs
     /// and values, which are those that `later_readings` need. The operators and the words of the paths only keep
     /// unrelated chains from sharing a payer.
@@ -93,6 +115,7 @@ impl Population {
     fn step_structure(
         &self,
         blocks: &ReducedBlocks<'_>,
+        outline: &dyn ChainOutline,
         (words, constants): (&[String], &[BTreeSet<String>]),
         step: usize,
         later_readings: impl Iterator<Item = (NodeAt, Reading)>,
@@ -100,15 +123,7 @@ impl Population {
         let streams: Vec<_> = (0..step + 2).map(|block| blocks.stream(block)).collect();
         let copied = later_readings.filter(|(at, _)| usize::from(at.block) < streams.len());
         let needed = blocks.needed_after(step);
-        // A condition may be a node of its block, so only the order of the needed nodes counts.
-        let renumbered = |at: NodeAt| match self.sharing {
-            Sharing::Conditions if at.node > 0 => {
-                let earlier =
-                    needed.iter().filter(|other| other.block == at.block && (1..at.node).contains(&other.node));
-                NodeAt { node: 1 + earlier.count() as u16, ..at }
-            }
-            _ => at,
-        };
+        let renumbered = |at: NodeAt| outline.position(at, &needed);
         let outputs: Vec<NodeAt> = needed.iter().copied().map(renumbered).collect();
         let values: BTreeSet<_> =
             copied.map(|(at, reading)| (renumbered(at), reading_name(&self.paths, reading))).collect();
@@ -122,20 +137,18 @@ impl Population {
 
     /// Acquires the queries of a subscription, and calls `on_step` with the parts of each. Blocks are first reduced to
     /// the nodes that the join reads (`patterns/graph_minor.rs`). A *reading* says which value to extract at such a
-    /// node. Also returns the layout of the blocks. A missing `layout` or `step_places` is chosen automatically.
+    /// node. Also returns the layout of the blocks. A missing `layout` is chosen automatically.
     pub(crate) fn compile_steps(
         &mut self,
         parsed: &JoinQuery,
         stream: Option<&Arc<str>>,
         namespaces: &Arc<[(String, String)]>,
         layout: Option<&BlockLayout>,
-        step_places: Option<&[StepPlace]>,
+        step_placing: StepPlacing<'_>,
         on_step: &mut dyn FnMut(&PartReferences),
     ) -> Result<(Vec<QueryId>, BlockLayout), XPathError> {
         let borrowed: Vec<(&str, &str)> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        // The parser has checked each path against the limits, but concatenated paths may be longer.
-        let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
-        let context = StaticContext { namespaces: &borrowed, ignore_namespaces: false, limits };
+        let context = self.path_context(&borrowed);
         let mut blocks = ReducedBlocks::new(parsed, stream);
         let operators =
             (0..parsed.operators.len()).map(|number| PreparedOperator::new(&blocks, number, &mut self.paths, &context));
@@ -144,7 +157,7 @@ impl Population {
             parsed.total.as_ref().map(|total| total_readings(total, &mut self.paths, &context)).transpose()?;
         let quiet = parsed.quiet.as_ref().map(|quiet| quiet_readings(quiet, &mut self.paths, &context)).transpose()?;
         let shared = self.share_blocks(&mut blocks, layout, &context)?;
-        let mut saved_numbers = layout.into_iter().flat_map(BlockLayout::numbers).copied();
+        let mut saved_numbers = layout.and_then(BlockLayout::numbers).unwrap_or_default().iter().copied();
         let mut numbers = Vec::new();
         let mut references: Vec<PartReferences> = Vec::new();
         let mut sides = Vec::new();
@@ -168,13 +181,17 @@ impl Population {
             references.push(block_references);
         }
         let layout = shared.layout.with_numbers(numbers);
-        let may_be_grouped = operators.len() > 1 && self.sharing != Sharing::Thresholds;
-        let words: Vec<String> = (0..references.len())
-            .filter(|_| may_be_grouped)
-            .map(|number| self.words_of_paths(&blocks.reduced[number], &references[number]))
-            .collect();
-        let constants: Vec<BTreeSet<String>> =
-            references.iter().filter(|_| may_be_grouped).map(|block| self.selective_constants(block)).collect();
+        let outline = match step_placing {
+            StepPlacing::Grouped(outline) if operators.len() > 1 => Some(outline),
+            _ => None,
+        };
+        let (mut words, mut constants) = (Vec::new(), Vec::new());
+        if let Some(outline) = outline {
+            for (block, parts) in blocks.reduced.iter().zip(&references) {
+                words.push(words_of(outline.texts(self, block, parts)));
+                constants.push(self.selective_constants(parts));
+            }
+        }
         let mut references = references.into_iter();
         let mut sides = sides.into_iter();
         let (Some(mut left), Some(mut step_references)) = (sides.next(), references.next()) else {
@@ -198,14 +215,15 @@ impl Population {
         }
         let structure = |number: usize| {
             let keys = quiet.iter().flatten().map(|(key, reading)| (key.at, *reading));
-            self.step_structure(
+            Some(self.step_structure(
                 &blocks,
+                outline?,
                 (&words, &constants),
                 number,
                 operators[number + 1..].iter().flat_map(PreparedOperator::readings).chain(keys),
-            )
+            ))
         };
-        let structures: Vec<_> = (0..operators.len() - 1).filter(|_| may_be_grouped).map(structure).collect();
+        let structures: Vec<_> = (0..operators.len() - 1).filter_map(structure).collect();
         for (number, (operator, (right, right_references))) in
             operators.into_iter().zip(sides.zip(references)).enumerate()
         {
@@ -230,9 +248,11 @@ impl Population {
                 compiled.add_quiet(readings, &output_nodes, &mut self.parts, &earlier);
             }
             on_step(&compiled.references);
-            let step_place = match step_places {
-                Some(fixed) => fixed.iter().copied().find(|fixed| fixed.step == number && !is_last),
-                None => structures.get(number).and_then(|structure| self.place_step(number, &compiled.key, *structure)),
+            let step_place = match step_placing {
+                StepPlacing::Fixed(fixed) => fixed.iter().copied().find(|fixed| fixed.step == number && !is_last),
+                StepPlacing::Grouped(_) => {
+                    structures.get(number).and_then(|structure| self.place_step(number, &compiled.key, *structure))
+                }
             };
             let query = match step_place {
                 Some(step_place) => self.acquire_grouped_step(compiled, step_place),

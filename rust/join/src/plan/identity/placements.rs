@@ -5,21 +5,22 @@
 //! subscriptions are compiled again if their numbers differ. A saved index records the placements too, so that a restart
 //! from an index and a state compiles each subscription once.
 
+use crate::plan::compile::steps::StepPlacing;
 use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
-use crate::plan::patterns::split::SplitLevel;
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
-use crate::plan::subscription::{BlockLayout, Choice, RegisterError, Registration, Subscription, TablePlace};
+use crate::plan::subscription::{BlockLayout, Choice, RegisterError, Registration, Subscription};
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 
-/// These bytes introduce the parts of an encoded placement.
-const TABLE_PLACE_TAG: u8 = 0;
+/// These bytes introduce the parts of an encoded placement. The other bytes below 4 begin the layouts of splitters.
 const STEP_PLACE_TAG: u8 = 1;
-const VARIANTS_TAG: u8 = 2;
 const OPTIONAL_TESTS_TAG: u8 = 3;
 
-/// The default shares only thresholds, as all joins did before release 0.5.0.
+/// Decodes a [`BlockLayout::Split`], from its first byte on.
+pub(crate) type SplitLayoutReader = fn(&mut Reader<'_>) -> Read<BlockLayout>;
+
+/// The default shares only thresholds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Placement {
     pub(crate) layout: BlockLayout,
@@ -37,65 +38,55 @@ impl Placement {
         writer.bytes.extend(identity);
         match &self.layout {
             BlockLayout::Whole => {}
-            BlockLayout::Open { choices, numbers } => {
+            BlockLayout::Open { choices, .. } => {
                 writer.bytes.push(OPTIONAL_TESTS_TAG);
                 writer.block(&Vec::from_iter(choices.iter().map(|choice| *choice as u8)));
-                writer.length(numbers.len());
-                numbers.iter().for_each(|number| writer.write_u32(*number));
             }
-            BlockLayout::Split { levels, numbers } => {
-                writer.bytes.push(VARIANTS_TAG);
-                writer.block(&Vec::from_iter(levels.iter().map(|level| *level as u8)));
-                writer.length(numbers.len());
-                numbers.iter().for_each(|number| writer.write_u32(*number));
-            }
-            BlockLayout::Tables(places) => {
-                for place in places {
-                    writer.bytes.push(TABLE_PLACE_TAG);
-                    writer.write_u32(place.block as u32);
-                    writer.write_u64(place.table);
-                    writer.write_i64(place.number);
-                }
-            }
+            BlockLayout::Split { splitter, .. } => writer.bytes.extend(splitter.encode()),
+        }
+        if let Some(numbers) = self.layout.numbers() {
+            writer.length(numbers.len());
+            numbers.iter().for_each(|number| writer.write_u32(*number));
         }
         writer.bytes
     }
 
     /// Returns the placement and the identity.
-    pub(crate) fn decode(mut bytes: &[u8]) -> Read<(Placement, &[u8])> {
+    pub(crate) fn decode(mut bytes: &[u8], read_split: SplitLayoutReader) -> Read<(Placement, &[u8])> {
         let mut steps = Vec::new();
         while let [STEP_PLACE_TAG, rest @ ..] = bytes {
             steps.push(StepPlace::read(&mut Reader::new(rest))?);
             bytes = &rest[StepPlace::ENCODED_BYTES..];
         }
-        let is_layout_tag = |byte: &u8| matches!(*byte, TABLE_PLACE_TAG | VARIANTS_TAG | OPTIONAL_TESTS_TAG);
-        let end = bytes.iter().position(is_layout_tag).unwrap_or(bytes.len());
-        Ok((Placement { layout: read_layout(&mut Reader::new(&bytes[end..]))?, steps }, &bytes[..end]))
+        let end = bytes.iter().position(|byte| *byte <= OPTIONAL_TESTS_TAG).unwrap_or(bytes.len());
+        let (identity, layout) = bytes.split_at(end);
+        let layout = match layout {
+            [] => BlockLayout::Whole,
+            [OPTIONAL_TESTS_TAG, rest @ ..] => read_open_layout(&mut Reader::new(rest))?,
+            _ => read_split(&mut Reader::new(layout))?,
+        };
+        Ok((Placement { layout, steps }, identity))
+    }
+
+    /// Decodes [`Population::save_placements`].
+    pub(crate) fn read_all(reader: &mut Reader<'_>, read_split: SplitLayoutReader) -> Read<Vec<Placement>> {
+        reader.list(|reader| Ok(Placement::decode(reader.block()?, read_split)?.0))
+    }
+
+    /// Encodes the placements of all subscriptions of a population, in their order.
+    pub(crate) fn encode_all(placements: impl Iterator<Item = Placement>) -> Vec<u8> {
+        let (mut writer, placements) = (Writer::default(), Vec::from_iter(placements));
+        writer.length(placements.len());
+        placements.iter().for_each(|placement| writer.block(&placement.encode(&[])));
+        writer.bytes
     }
 }
 
-fn read_layout(reader: &mut Reader<'_>) -> Read<BlockLayout> {
-    let mut places = Vec::new();
-    while !reader.is_empty() {
-        let tag = reader.take(1)?[0];
-        if tag == OPTIONAL_TESTS_TAG {
-            let all = [Choice::Structure, Choice::Threshold, Choice::Variant, Choice::Remainder];
-            let choices = reader.block()?.iter().map(|choice| all.get(usize::from(*choice)).copied());
-            let choices = choices.collect::<Option<_>>().ok_or(Malformed("a condition is shared in an unknown way"))?;
-            return Ok(BlockLayout::Open { choices, numbers: reader.list(Reader::read_u32)? });
-        }
-        if tag == VARIANTS_TAG {
-            let all = [SplitLevel::Lists, SplitLevel::Thresholds, SplitLevel::Equalities];
-            let levels = reader.block()?.iter().filter_map(|level| all.get(usize::from(*level)).copied()).collect();
-            return Ok(BlockLayout::Split { levels, numbers: reader.list(Reader::read_u32)? });
-        }
-        places.push(TablePlace {
-            block: reader.read_u32()? as usize,
-            table: reader.read_u64()?,
-            number: reader.read_i64()?,
-        });
-    }
-    Ok(if places.is_empty() { BlockLayout::Whole } else { BlockLayout::Tables(places) })
+fn read_open_layout(reader: &mut Reader<'_>) -> Read<BlockLayout> {
+    let all = [Choice::Structure, Choice::Threshold, Choice::Variant, Choice::Remainder];
+    let choices = reader.block()?.iter().map(|choice| all.get(usize::from(*choice)).copied());
+    let choices = choices.collect::<Option<_>>().ok_or(Malformed("a condition is shared in an unknown way"))?;
+    Ok(BlockLayout::Open { choices, numbers: reader.list(Reader::read_u32)? })
 }
 
 /// The placements in a saved index, in the order of its joins. The default is for an index that has none.
@@ -107,22 +98,15 @@ pub struct IndexPlacements {
 
 impl IndexPlacements {
     /// Decodes the result of [`Population::index_placements`].
-    ///
-    /// # Errors
-    /// If the bytes are malformed.
-    pub fn read(bytes: &[u8]) -> Read<IndexPlacements> {
+    pub(crate) fn read(bytes: &[u8], read_split: SplitLayoutReader) -> Read<IndexPlacements> {
         let mut reader = Reader::new(bytes);
-        let placements = read_placements(&mut reader)?;
+        let placements = Placement::read_all(&mut reader, read_split)?;
         let separate_steps = reader.list(|reader| {
             let structure = reader.take(size_of::<StepGroupId>())?.try_into().map_err(|_| Malformed("a step group"))?;
             Ok((StepGroupId::from_le_bytes(structure), reader.take(1)?[0]))
         })?;
         Ok(IndexPlacements { remaining: placements.into_iter(), separate_steps })
     }
-}
-
-fn read_placements(reader: &mut Reader<'_>) -> Read<Vec<Placement>> {
-    reader.list(|reader| Ok(Placement::decode(reader.block()?)?.0))
 }
 
 impl Population {
@@ -149,7 +133,7 @@ impl Population {
         for (structure, count) in saved.separate_steps.drain(..) {
             self.separate_steps.insert_mut(structure, count);
         }
-        self.insert(registration, Some(&layout), Some(&steps))
+        self.insert(registration, Some(&layout), StepPlacing::Fixed(&steps))
     }
 
     pub(crate) fn placement(&self, subscription: &Subscription) -> Placement {
@@ -163,22 +147,7 @@ impl Population {
 
     /// Encodes all placements, for another process that loads the same index.
     pub fn save_placements(&self) -> Vec<u8> {
-        let mut writer = Writer::default();
-        writer.length(self.len());
-        self.subscriptions.iter().for_each(|(_, subscription)| writer.block(&self.placement(subscription).encode(&[])));
-        writer.bytes
-    }
-
-    /// Returns a population that extracts the same witnesses as the population whose placements were saved.
-    ///
-    /// # Errors
-    /// If the placements are malformed.
-    pub fn with_saved_placements(&self, saved: &[u8]) -> Read<Population> {
-        let placements = read_placements(&mut Reader::new(saved))?;
-        if placements.len() != self.len() {
-            return Err(Malformed("the placements of joins are of another generation of the index"));
-        }
-        Ok(self.with_placements(|number| placements.get(number as usize).cloned()).unwrap_or_else(|| self.clone()))
+        Placement::encode_all(self.subscriptions.iter().map(|(_, subscription)| self.placement(subscription)))
     }
 
     /// Compiles all subscriptions again with the `wanted` placements, and places the others beside them. Returns `None`
@@ -202,21 +171,23 @@ impl Population {
         Some(placed.with_limits(self.limits))
     }
 
+    /// An empty population in which the subscriptions of this one can be compiled again.
+    pub(crate) fn emptied(&self) -> Population {
+        let mut empty = Population::new(QueryLimits::STORED, self.cost_limit());
+        empty.version = self.version;
+        empty.sharing = self.sharing;
+        empty.separate_steps = self.separate_steps.clone();
+        empty
+    }
+
     /// A subscription without a placement is split as before, but gets new numbers.
     fn compile_again(&self, subscriptions: &[(&Subscription, Option<Placement>)]) -> Population {
-        let mut placed = Population::new(QueryLimits::STORED, self.cost_limit());
-        placed.version = self.version;
-        placed.sharing = self.sharing;
-        placed.separate_steps = self.separate_steps.clone();
+        let mut placed = self.emptied();
         for (known, wanted) in subscriptions {
-            let layout = match (wanted, &known.layout) {
-                (Some(wanted), _) => Some(wanted.layout.clone()),
-                (None, layout @ (BlockLayout::Open { .. } | BlockLayout::Split { .. })) => {
-                    Some(layout.clone().with_numbers(Vec::new()))
-                }
-                (None, _) => None,
+            let (layout, steps) = match wanted {
+                Some(wanted) => (Some(wanted.layout.clone()), StepPlacing::Fixed(&wanted.steps)),
+                None => (known.layout.unnumbered(), self.step_placing()),
             };
-            let steps = wanted.as_ref().map(|wanted| &wanted.steps[..]);
             placed.insert(known.registration(), layout.as_ref(), steps).expect("a query that was compiled before");
             placed.set_warning(&known.id, known.warning.clone());
         }

@@ -26,7 +26,7 @@ pub(crate) struct StableNames<'p> {
 }
 
 /// Hashes byte strings, each after its length, so that their boundaries are unambiguous.
-fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> StableName {
+pub(crate) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> StableName {
     let mut digest = Blake2b::<U32>::new();
     for part in parts {
         digest.update((part.len() as u64).to_le_bytes());
@@ -98,11 +98,6 @@ impl<'p> StableNames<'p> {
         digest([&pattern_node[..], reading_name(self.population.paths(), operand.reading).as_bytes()])
     }
 
-    /// The name of the operand under which release 0.5.0 listed the steps at the root of a step group.
-    pub(crate) fn former_steps_operand(&mut self, root: PatternNodeId) -> StableName {
-        digest([&self.pattern_node(root)[..], b"steps"])
-    }
-
     pub(crate) fn edge(&mut self, id: EdgeId) -> StableName {
         let edge = &self.population.parts().edges[id];
         let (left, right) = (self.operand(edge.left), self.operand(edge.right));
@@ -115,7 +110,7 @@ impl<'p> StableNames<'p> {
         self.series_name(total, false)
     }
 
-    /// Like [`Self::series`], but includes the window of a general `HAVING`. Release 0.4.0 had a series for each window.
+    /// Like [`Self::series`], but includes the window of a general `HAVING`. The names of queries contain it.
     pub(crate) fn series_of_window(&mut self, total: &Total) -> StableName {
         self.series_name(total, true)
     }

@@ -331,6 +331,3 @@ fn descend<T: Copy>(
     }
     1
 }
-
-/// The number of thresholds and tests that a series stored for each value, up to release 0.6.0.
-pub(crate) const FORMER_MAX_BOUNDS: usize = 3;

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 /// The bound for a condition that a query has left out. Every measure admits it.
 pub(crate) const OMITTED: i64 = WILDCARD;
 
-/// A union of sets is exact for the numbers below this. Only the tables of release 0.5.0 have other numbers.
+/// A union of sets is exact for the numbers below this. Only pattern tables (`split.rs`) have other numbers.
 const MAX_UNITED_NUMBER: i64 = 1 << 24;
 
 /// The bounds that a node admits.

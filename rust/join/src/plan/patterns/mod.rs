@@ -5,7 +5,7 @@ pub(crate) mod bounds;
 pub(crate) mod conjuncts;
 pub(crate) mod graph_minor;
 pub(crate) mod measures;
-pub mod paths;
+pub(crate) mod paths;
 pub(crate) mod selectivity;
 pub(crate) mod split;
 pub(crate) mod thresholds;

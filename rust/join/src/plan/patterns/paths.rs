@@ -4,7 +4,6 @@
 //! (`thresholds.rs`): `/order[total > 50]` and `/order[total > 90]` give one path and two different bounds. A path that
 //! keeps its thresholds as ordinary constants is compiled *as written*.
 
-use super::bounds::FORMER_MAX_BOUNDS;
 use super::selectivity::selective_slots;
 use super::split::TestContext;
 use super::thresholds::{Threshold, thresholds_in_condition, thresholds_of};
@@ -29,8 +28,7 @@ pub type PathId = u32;
 
 /// Follows the text of a path whose thresholds were replaced by zero. It is part of stable names.
 const ANY_THRESHOLD: &str = " (any threshold)";
-/// The suffix for the root of a total's block. Totals share no such path with other joins, because earlier releases
-/// stored them apart.
+/// The suffix for the root of a total's block. Totals share no such path with other joins, and stable names depend on that.
 const ANY_THRESHOLD_OF_TOTAL: &str = " (any threshold of a total)";
 
 /// The suffix for a structure (`split.rs`).
@@ -38,20 +36,11 @@ const ANY_VARIANT: &str = " (any variant)";
 /// The suffixes for the condition of a variant, and for a condition whose threshold is a parameter.
 const CONDITION: &str = " (condition)";
 const COMPARISON: &str = " (comparison)";
-/// The suffix for the structure of a pattern table of release 0.5.0, whose text is the table's id.
+/// The suffix for the structure of a pattern table (`split.rs`), whose text is the table's id.
 const TABLE: &str = " (table)";
 
-/// Which thresholds are taken out of their paths. The older variants are needed to read the states of older releases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SharedThresholds {
-    /// As in release 0.2.0 and earlier.
-    None,
-    /// As in release 0.3.0.
-    ExceptTotals,
-    /// Includes the thresholds in the root path of a total, if there are at most [`FORMER_MAX_BOUNDS`].
-    #[default]
-    All,
-}
+/// The root of a total's block with more thresholds than this is interned as written. Stable names depend on it.
+const MAX_THRESHOLDS_OF_TOTAL: usize = 3;
 
 /// An immutable, parsed path, whose thresholds are parameters.
 #[derive(Debug)]
@@ -163,7 +152,8 @@ pub(crate) struct Paths {
     contexts: SharedMap<NamespaceBindings, u32>,
     /// A generated prefix for each namespace URI that subscriptions have declared.
     prefixes: Vec<(String, String)>,
-    shared_thresholds: SharedThresholds,
+    /// Whether the paths that are interned from now on keep their thresholds as ordinary constants.
+    pub(crate) keeps_thresholds: bool,
     has_unindexed_constants: bool,
     scratch_pool: ScratchPool,
 }
@@ -193,10 +183,6 @@ impl Paths {
         self.compiled.memory_bytes(path_bytes) + map_bytes(&self.by_text) + map_bytes(&self.by_spelling)
     }
 
-    pub(crate) fn with_shared_thresholds(shared_thresholds: SharedThresholds) -> Paths {
-        Paths { shared_thresholds, ..Paths::default() }
-    }
-
     /// Returns the id of a path and the bounds of its thresholds.
     ///
     /// # Errors
@@ -206,11 +192,7 @@ impl Paths {
         text: &str,
         context: &StaticContext<'_>,
     ) -> Result<(PathId, PathBounds), XPathError> {
-        self.intern_with(
-            text,
-            context,
-            if self.shared_thresholds == SharedThresholds::None { "" } else { ANY_THRESHOLD },
-        )
+        self.intern_with(text, context, if self.keeps_thresholds { "" } else { ANY_THRESHOLD })
     }
 
     /// As [`Paths::intern`], for the root of a total's block.
@@ -219,11 +201,7 @@ impl Paths {
         text: &str,
         context: &StaticContext<'_>,
     ) -> Result<(PathId, PathBounds), XPathError> {
-        self.intern_with(
-            text,
-            context,
-            if self.shared_thresholds == SharedThresholds::All { ANY_THRESHOLD_OF_TOTAL } else { "" },
-        )
+        self.intern_with(text, context, if self.keeps_thresholds { "" } else { ANY_THRESHOLD_OF_TOTAL })
     }
 
     /// Interns a path or another expression, and leaves its thresholds in it.
@@ -261,7 +239,7 @@ impl Paths {
         let parsed = ParsedQuery { builder: parser.builder(), root };
         let mut thresholds =
             if suffix.is_empty() { Vec::new() } else { thresholds_of(parsed.query(), parsed.root, parsed.constants()) };
-        if suffix == ANY_THRESHOLD_OF_TOTAL && thresholds.len() > FORMER_MAX_BOUNDS {
+        if suffix == ANY_THRESHOLD_OF_TOTAL && thresholds.len() > MAX_THRESHOLDS_OF_TOTAL {
             thresholds.clear();
         }
         let suffix = if thresholds.is_empty() { "" } else { suffix };
@@ -306,7 +284,7 @@ impl Paths {
     }
 
     /// Interns the structure at `root`, and returns the bounds of its thresholds. `names` identifies its tests.
-    pub(super) fn intern_structure(
+    pub(crate) fn intern_structure(
         &mut self,
         builder: &QueryBuilder,
         root: ExprId,
@@ -321,7 +299,7 @@ impl Paths {
         self.intern_cells((builder, root), thresholds, tests, ANY_VARIANT, label)
     }
 
-    pub(super) fn intern_condition(&mut self, builder: &QueryBuilder, root: ExprId) -> PathId {
+    pub(crate) fn intern_condition(&mut self, builder: &QueryBuilder, root: ExprId) -> PathId {
         let (builder, root) = subexpression(builder, root);
         let languages = languages_of(builder.query(root));
         self.intern_cells((builder, root), Vec::new(), Box::default(), CONDITION, languages).0
@@ -365,8 +343,8 @@ impl Paths {
         query_text(builder.query(root), &Vec::from_iter(builder.constants.iter().map(zero)), &self.symbols, None)
     }
 
-    /// Interns the structure of a pattern table, under the name that release 0.5.0 gave it.
-    pub(super) fn intern_table(
+    /// Interns the structure of a pattern table, whose stable name is the number `table`.
+    pub(crate) fn intern_table(
         &mut self,
         builder: &QueryBuilder,
         root: ExprId,

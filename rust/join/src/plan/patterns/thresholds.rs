@@ -105,7 +105,7 @@ pub(crate) fn thresholds_in_condition(condition: Query<'_>, constants: &[Constan
 }
 
 fn with_shared_numbers(mut thresholds: Vec<Threshold>, constants: &[Constant]) -> Vec<Threshold> {
-    // `-0` would get the bound of `0`, but earlier releases have stored the two under different names and keys.
+    // `-0` would get the bound of `0`, but stored data has the two under different names and keys.
     thresholds
         .retain(|threshold| threshold.number(constants).is_some_and(|number| number.to_bits() != (-0.0_f64).to_bits()));
     thresholds

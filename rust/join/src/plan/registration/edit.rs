@@ -8,8 +8,8 @@
 use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
 use crate::plan::absences::doubts::{DOUBT_FILTER_BIT, doubt_filter};
 use crate::plan::compile::queries::CompiledStep;
+use crate::plan::compile::steps::StepPlacing;
 use crate::plan::identity::meaning::is_spelling_of;
-use crate::plan::pairs::step_groups::StepPlace;
 use crate::plan::parts::{OperandId, PatternNodeId, QueryId, SourceId, SourceKind};
 use crate::plan::patterns::paths::PathId;
 use crate::plan::population::{FilterSnapshot, Population};
@@ -49,7 +49,7 @@ impl Population {
     /// If the subscription cannot be registered. A former subscription with its id then stays.
     pub fn add(&mut self, registration: Registration) -> Result<(), RegisterError> {
         self.begin_edits();
-        self.insert(registration, None, None)
+        self.insert(registration, None, self.step_placing())
     }
 
     /// As [`Self::add`], but a subscription of the same id and meaning gets only the new text, and keeps its state.
@@ -126,7 +126,7 @@ impl Population {
         &mut self,
         registration: Registration,
         layout: Option<&BlockLayout>,
-        step_places: Option<&[StepPlace]>,
+        step_placing: StepPlacing<'_>,
     ) -> Result<(), RegisterError> {
         let Registration { id, query, namespaces, stream, parsed } = registration;
         let mut reads: Vec<Arc<str>> = parsed
@@ -143,7 +143,7 @@ impl Population {
         let mut equalities = IdList::new();
         let mut note_edges = |references: &PartReferences| equalities = IdList::from_slice(&references.edges);
         let (steps, layout) =
-            self.compile_steps(&parsed, stream.as_ref(), &namespaces, layout, step_places, &mut note_edges)?;
+            self.compile_steps(&parsed, stream.as_ref(), &namespaces, layout, step_placing, &mut note_edges)?;
         self.remove(&id);
         let (shape, body) = match parsed.select {
             Select::Roots => (ResultTemplate::Roots, None),

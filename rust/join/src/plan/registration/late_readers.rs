@@ -40,7 +40,7 @@ pub(crate) struct LateReading {
     pub(crate) reader: LateReader,
     /// For each key of the reader, its position among the keys of a result.
     pub(crate) positions: SmallVec<[usize; 2]>,
-    /// Whether the block is the reply of an absence. Late replies count, so only a state of release 0.5.0 has records.
+    /// Whether the block is the reply of an absence. Late replies count, so no new record is made of them.
     pub(crate) is_reply: bool,
     /// Whether the keys are the values that the absence compares, rather than the keys of its quiet period.
     pub(crate) has_compared_keys: bool,

@@ -41,7 +41,7 @@ pub(crate) struct Variant {
     pub(crate) operand: OperandId,
     pub(crate) condition: PathId,
     pub(crate) number: u32,
-    /// For an entry in a pattern table of release 0.5.0: its number there, which is its bound, and its path as written.
+    /// For an entry in a pattern table (`patterns/split.rs`): its number there, which is its bound, and its path as written.
     pub(crate) entry: Option<(i64, PathId)>,
     pub(crate) has_doubt_filter: bool,
     ref_count: u32,

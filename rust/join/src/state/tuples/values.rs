@@ -24,10 +24,8 @@ const MAX_UNHASHED_BYTES: usize = 64;
 /// The size of an entry with its share of the hash table, without its text and postings.
 const ENTRY_BYTES: usize = size_of::<ValueEntry>() + 16;
 
-/// The first byte of the key of a set, which is followed by its digest.
+/// The first byte of the key of a set, which is followed by its digest. The byte 2 is reserved.
 pub(crate) const SET_TAG: u8 = 3;
-/// The first byte of a list of steps in release 0.5.0. The number of its first word of 128 bits follows, and then its words.
-const FORMER_STEPS_TAG: u8 = 2;
 
 /// Says that a tuple has a value under an operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,10 +150,6 @@ impl Values {
         if let Some(id) = self.table.find(hash, |id| &entries[*id].key[..] == key) {
             entries[*id].ref_count += 1;
             return *id;
-        }
-        if let [FORMER_STEPS_TAG, low, high, bits @ ..] = key {
-            let steps = NumberSet::from_bitmap(u16::from_le_bytes([*low, *high]).wrapping_mul(128), bits);
-            return self.acquire_measure(&steps.map_or(Measure::NONE, Measure::Among));
         }
         let set = if let [SET_TAG, digest @ ..] = key { self.sets.get(digest) } else { None };
         let key = SmallVec::<[u8; 24]>::from_slice(key);

@@ -7,7 +7,6 @@
 
 use super::possible_losses::{MAX_PRECISE_LOSSES, PossibleLoss, stream_subject, value_subject};
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::patterns::bounds::FORMER_MAX_BOUNDS;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::{last_stream, streams_of};
 use crate::plan::totals::block_bounds::BlockBounds;
@@ -24,6 +23,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const MAX_PRECISE_MARKS: usize = MAX_PRECISE_LOSSES / 8;
 /// A subject that is stored as long as any mark is, so that results usually need no look-up of their own.
 const ANY_MARK: u64 = 1;
+/// The carrier of a total hashes at least this many bounds. Saved states contain that hash.
+const MIN_HASHED_BOUNDS: usize = 3;
 /// A result that inherits several uncertainties gets the first.
 const PRECEDENCE: [Uncertainty; 4] =
     [Uncertainty::UnreadInput, Uncertainty::UnreadableValue, Uncertainty::Tie, Uncertainty::BeforeStart];
@@ -38,8 +39,7 @@ pub(crate) fn document_carrier(stream: &str, id: &str) -> u64 {
 
 /// The carrier for one verbatim key of the totals that have this series, and these bounds in their block.
 pub(crate) fn total_carrier(series: &StableName, key: &str, bounds: &BlockBounds) -> u64 {
-    // Saved states contain this hash, and earlier releases padded the bounds.
-    (0..bounds.as_slice().len().max(FORMER_MAX_BOUNDS))
+    (0..bounds.as_slice().len().max(MIN_HASHED_BOUNDS))
         .map(|number| bounds.get(number))
         .fold(value_subject(series, key.as_bytes()), |hash, bound| xxh3_64_with_seed(&bound.to_le_bytes(), hash))
 }

@@ -56,7 +56,7 @@ impl LostMeasures {
             bounds.iter().all(|bound| bound.dimension.operand != *operand || measure.admits(bound.min))
         };
         let derived = self.derived_from(subject).filter(move |(_, node)| node.measures.iter().all(admits));
-        // Release 0.5.0 recorded a subject for each aligned block of entries in a pattern table.
+        // A stored loss in a pattern table may have the subject of an aligned block of its entries.
         let blocks = population
             .entry_number(bounds)
             .into_iter()

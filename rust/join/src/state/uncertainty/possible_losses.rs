@@ -32,7 +32,7 @@ pub(super) const MAX_PRECISE_LOSSES: usize = 65_536;
 
 /// The subject of the timestamps that a watermark may have passed because a hold had ended.
 const ENDED_HOLD: u64 = 0;
-/// A flag of a stored loss. Release 0.5.0 and earlier stored no version.
+/// A flag of a stored loss. A loss without a version affects the subscriptions of all versions.
 const HAS_VERSION: u8 = 2;
 
 /// The subject for all matches of a pattern node, whatever their values.

@@ -1,22 +1,68 @@
-//! Restores totals from release 0.3.0, which saved a separate series for each threshold in a block.
+//! Restores the totals of release 0.6.0 and earlier, and names the possible losses of their totals.
 //!
+//! Release 0.3.0 saved a separate series for each threshold in a block.
 //! Those series are merged into the one series that the thresholds now share. The true measures were not stored, so
 //! each value is marked to count only for exactly the bounds that it was saved for.
 //!
 //! Release 0.4.0 saved a separate series for each window of a general `HAVING`. These series have the same rows, as far as their
 //! windows and versions reach, so the series with the most rows of a timestamp has all.
 
-use super::moment::{Moment, SeriesRow};
-use super::row_measures::RowMeasures;
-use super::saved::{BoundsFormat, SavedSeries, SeriesFormat};
+use super::series::PaddedFormat;
 use crate::collections::number_sets::SetPool;
+use crate::engine::Engine;
+use crate::operators::totals::losses::LossSubjects;
+use crate::operators::totals::moment::{Moment, SeriesRow};
+use crate::operators::totals::row_measures::RowMeasures;
+use crate::operators::totals::saved::{SavedSeries, groupings_by_name};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::population::Population;
+use crate::plan::subscription::Subscription;
 use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::{Grouping, GroupingKey, Groupings, block_bounds};
 use sardonyx_index::bytes::{Read, Reader};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Reads the section with the totals. `has_separate_thresholds` says that release 0.3.0 has saved it.
+pub(super) fn restore(
+    engine: &mut Engine,
+    population: &Population,
+    reader: &mut Reader<'_>,
+    has_separate_thresholds: bool,
+) -> Read<()> {
+    let (by_name, state) = (groupings_by_name(population), &mut engine.state);
+    let mut legacy = if has_separate_thresholds { LegacySeries::of(population) } else { LegacySeries::default() };
+    while !reader.is_empty() {
+        let (name, mut block) = (reader.take(size_of::<StableName>())?, Reader::new(reader.block()?));
+        let Some(grouping) = by_name.get(name) else {
+            legacy.read(population, name, &mut block)?;
+            continue;
+        };
+        let format = PaddedFormat::of(population, grouping);
+        while !block.is_empty() {
+            engine.totals.add_series(
+                grouping,
+                format.read_series(&mut block, &state.values.sets)?,
+                &mut state.timers,
+            )?;
+        }
+    }
+    legacy.merge(|grouping, series| engine.totals.add_series(grouping, series, &mut state.timers))
+}
+
+/// Returns the subjects that release 0.3.0 used for a total. Its stable names included the thresholds of the block.
+/// For a general `HAVING`, returns the subject of release 0.4.0, which included the window.
+pub(super) fn loss_subjects(population: &Population, total: &Subscription) -> LossSubjects {
+    let key = &population.queries()[total.last_step()].key;
+    if let Some(general) = key.total.as_deref().filter(|_| key.having().is_some()) {
+        let name = StableNames::new(population).series_of_window(general);
+        return LossSubjects::of_name(&name);
+    }
+    let mut written = Population::as_written(population.cost_limit());
+    let registered = written.add(total.registration()).ok().and_then(|()| written.find(&total.id));
+    let grouping = registered.and_then(|subscription| Groupings::of_query(&written, subscription.last_step()));
+    grouping.map(|grouping| LossSubjects::of(&written, grouping)).unwrap_or_default()
+}
 
 /// The content of all old series of one key at one timestamp.
 #[derive(Default)]
@@ -46,7 +92,7 @@ type MergedSeries = BTreeMap<String, BTreeMap<i64, MergedMoment>>;
 
 /// Collects the old series while a saved state is read.
 #[derive(Default)]
-pub(crate) struct LegacySeries<'p> {
+struct LegacySeries<'p> {
     /// The current grouping and bounds for each old stable name.
     targets: BTreeMap<StableName, (&'p Arc<Grouping>, BlockBounds)>,
     /// The grouping for the old name of each window, once an unknown name has been met.
@@ -56,7 +102,7 @@ pub(crate) struct LegacySeries<'p> {
 
 impl<'p> LegacySeries<'p> {
     /// Recovers the old names by compiling the totals with their thresholds left in the paths.
-    pub(crate) fn of(population: &'p Population) -> LegacySeries<'p> {
+    fn of(population: &'p Population) -> LegacySeries<'p> {
         let shared = population.subscriptions().iter().filter_map(|(_, subscription)| {
             Some((
                 subscription,
@@ -89,7 +135,7 @@ impl<'p> LegacySeries<'p> {
         let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
         while !reader.is_empty() {
             let (key, values, moments) =
-                SeriesFormat::former(population, grouping).read_series(reader, &SetPool::default())?;
+                PaddedFormat::of(population, grouping).read_series(reader, &SetPool::default())?;
             let series = by_key.entry(key.to_owned()).or_default();
             for run in values.chunk_by(|a, b| a.0 == b.0) {
                 let rows = &mut series.entry(run[0].0).or_default().moment.rows;
@@ -109,11 +155,11 @@ impl<'p> LegacySeries<'p> {
     }
 
     /// Reads the series that were saved under `name`, unless no total needs them.
-    pub(super) fn read(&mut self, population: &'p Population, name: &[u8], reader: &mut Reader<'_>) -> Read<()> {
+    fn read(&mut self, population: &'p Population, name: &[u8], reader: &mut Reader<'_>) -> Read<()> {
         let Some((grouping, bounds)) = self.targets.get(name).cloned() else {
             return self.read_window(population, name, reader);
         };
-        let format = SeriesFormat { aggregate: grouping.key.aggregate, bounds: BoundsFormat::Absent, columns: None };
+        let format = PaddedFormat { aggregate: grouping.key.aggregate, has_measures: false, columns: None };
         let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
         let bounded = |row: SeriesRow| SeriesRow { measures: Some(Box::new(RowMeasures::exactly(&bounds))), ..row };
         while !reader.is_empty() {
@@ -134,7 +180,7 @@ impl<'p> LegacySeries<'p> {
     }
 
     /// Calls `add` with each merged series.
-    pub(super) fn merge(self, mut add: impl FnMut(&Arc<Grouping>, SavedSeries<'_>) -> Read<()>) -> Read<()> {
+    fn merge(self, mut add: impl FnMut(&Arc<Grouping>, SavedSeries<'_>) -> Read<()>) -> Read<()> {
         for (grouping, by_key) in self.merged.into_values() {
             for (key, series) in by_key {
                 let (mut values, mut moments, mut is_appended) = (Vec::new(), Vec::new(), true);

@@ -10,11 +10,13 @@
 use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
 use crate::ids::TupleId;
+use crate::plan::compile::steps::StepPlacing;
 use crate::plan::parts::{EdgeId, OperandId, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::bounds::measure_text;
-use crate::plan::patterns::paths::SharedThresholds;
 use crate::plan::patterns::thresholds::thresholds_of;
 use crate::plan::population::Population;
+use crate::plan::query::PartReferences;
+use crate::plan::subscription::{BlockLayout, Registration};
 use crate::state::State;
 use crate::state::tuples::tuple::{DocumentId, NOT_POSTED, Tuple, TupleCell};
 use crate::state::tuples::values::value_key;
@@ -26,10 +28,33 @@ use std::collections::BTreeMap;
 
 type UpgradeMap<K, V> = hashbrown::HashMap<K, V, FixedState>;
 
+/// Which thresholds a release took out of their paths.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SharedThresholds {
+    /// Release 0.2.0 and earlier.
+    None,
+    /// Release 0.3.0.
+    ExceptTotals,
+}
+
+/// Compiles an accepted subscription without a placement, and returns the parts of each step in the order of the text.
+/// Its queries are acquired and never released, so the population must be a private copy.
+fn parts_of(population: &mut Population, registration: &Registration) -> Vec<PartReferences> {
+    let Registration { parsed, stream, namespaces, .. } = registration;
+    let mut parts = Vec::new();
+    let mut add = |references: &PartReferences| parts.push(references.clone());
+    let (layout, steps) = (Some(&BlockLayout::Whole), StepPlacing::Fixed(&[]));
+    population
+        .compile_steps(parsed, stream.as_ref(), namespaces, layout, steps, &mut add)
+        .expect("a query that was compiled before");
+    parts
+}
+
 /// The legacy population, and the mapping between its parts and the current parts.
 #[derive(Debug)]
-pub struct Upgrade {
-    pub(crate) legacy: Population,
+pub(super) struct Upgrade {
+    /// If the current population was loaded from a saved index, this one has the ids that the earlier release used.
+    pub(super) legacy: Population,
     /// The current pattern nodes for each legacy node. There are several if blocks have paths that differ only in
     /// thresholds, in different orders.
     pattern_nodes: UpgradeMap<PatternNodeId, SmallVec<[PatternNodeId; 1]>>,
@@ -40,18 +65,20 @@ pub struct Upgrade {
 impl Upgrade {
     /// Prepares to read the data of a release with these `shared_thresholds`. Returns `None` if the population has no
     /// thresholds, and so needs no upgrade.
-    pub fn new(population: &Population, shared_thresholds: SharedThresholds) -> Option<Upgrade> {
+    pub(super) fn new(population: &Population, shared_thresholds: SharedThresholds) -> Option<Upgrade> {
         if !population.has_thresholds() {
             return None;
         }
         // Compiling a subscription in both populations lists the corresponding parts in the same order.
         let mut current = population.clone().with_limits(QueryLimits::STORED);
-        let legacy = Population::with_shared_thresholds(shared_thresholds, population.cost_limit());
+        let legacy = Population::as_written(population.cost_limit());
         let mut upgrade = Upgrade { legacy, pattern_nodes: UpgradeMap::default(), edges: UpgradeMap::default() };
         // A subscription with a placement is newer than all legacy data.
         for (_, subscription) in population.subscriptions().iter().filter(|(_, each)| !population.is_placed(each)) {
             let registration = subscription.registration();
-            let [before, after] = [&mut upgrade.legacy, &mut current].map(|target| target.parts_of(&registration));
+            upgrade.legacy.paths_mut().keeps_thresholds =
+                shared_thresholds == SharedThresholds::None || subscription.total.is_some();
+            let [before, after] = [&mut upgrade.legacy, &mut current].map(|target| parts_of(target, &registration));
             for ((before, after), step) in before.iter().zip(&after).zip(&subscription.steps) {
                 for (before, after) in before.pattern_nodes.iter().zip(&after.pattern_nodes) {
                     let targets = upgrade.pattern_nodes.entry(*before).or_default();
@@ -66,14 +93,8 @@ impl Upgrade {
         Some(upgrade)
     }
 
-    /// If the current population was loaded from a saved index, the legacy population has the ids that earlier releases
-    /// used.
-    pub fn legacy(&self) -> &Population {
-        &self.legacy
-    }
-
     /// Converts the legacy witnesses of one document.
-    pub fn witnesses<'d>(&self, population: &Population, legacy: &Witnesses<'d>) -> Witnesses<'d> {
+    pub(super) fn witnesses<'d>(&self, population: &Population, legacy: &Witnesses<'d>) -> Witnesses<'d> {
         let mut roots = BTreeMap::new();
         for tuple in &legacy.tuples {
             for source in self.sources(population, tuple.source) {
@@ -98,7 +119,7 @@ impl Upgrade {
         Witnesses { tuples, unsearched, ..Witnesses::default() }
     }
 
-    pub(crate) fn edge(&self, query: QueryId, edge: EdgeId) -> EdgeId {
+    pub(super) fn edge(&self, query: QueryId, edge: EdgeId) -> EdgeId {
         self.edges[&(query, edge)]
     }
 
@@ -110,7 +131,7 @@ impl Upgrade {
 
     /// Returns either the current sources that totals share, or the others. A stored tuple was written for only one of
     /// the two kinds.
-    pub(crate) fn stored_sources(
+    pub(super) fn stored_sources(
         &self,
         population: &Population,
         legacy: SourceId,
@@ -164,19 +185,13 @@ type RootKey = (SourceId, Vec<(DocumentId, NodeId)>, Vec<NodeId>);
 
 /// Merges legacy tuples while a saved state or a segment is read.
 #[derive(Debug, Default)]
-pub(crate) struct TupleMerger {
+pub(super) struct TupleMerger {
     roots: UpgradeMap<RootKey, MergedTuple>,
-    /// The serials of the legacy tuples, which the merged tuples take over.
-    serials: hashbrown::HashSet<u64, FixedState>,
 }
 
 impl TupleMerger {
-    pub(crate) fn has_made(&self, tuple: &Tuple) -> bool {
-        !self.serials.is_empty() && self.serials.contains(&tuple.serial)
-    }
-
     /// Merges a legacy tuple with the earlier tuples of its root, and replaces their stored union.
-    pub(crate) fn store_merged(
+    pub(super) fn store_merged(
         &mut self,
         upgrade: &Upgrade,
         population: &Population,
@@ -184,7 +199,6 @@ impl TupleMerger {
         legacy: Tuple,
         until: i64,
     ) {
-        self.serials.insert(legacy.serial);
         for source in upgrade.stored_sources(population, legacy.source, false) {
             let roots = legacy.roots.iter().map(|root| (root.document, root.root)).collect();
             let found = legacy.bindings.iter().filter(|_| legacy.roots.len() > 1).map(|binding| binding.node);
@@ -199,27 +213,10 @@ impl TupleMerger {
         }
         state.discard(legacy);
     }
-
-    /// Converts and stores the legacy tuple of a total. It is not merged, because a total may have counted the other
-    /// tuples of its root already.
-    pub(crate) fn store_unmerged(
-        &mut self,
-        upgrade: &Upgrade,
-        population: &Population,
-        state: &mut State,
-        legacy: Tuple,
-        source: SourceId,
-    ) -> TupleId {
-        self.serials.insert(legacy.serial);
-        let tuple = Tuple { serial: legacy.serial, ..upgrade_tuple(upgrade, population, state, &legacy, source) };
-        let id = state.store_until(population, tuple, i64::MAX);
-        state.discard(legacy);
-        id
-    }
 }
 
 /// Converts a single legacy tuple for one of its current sources.
-pub(crate) fn upgrade_tuple(
+pub(super) fn upgrade_tuple(
     upgrade: &Upgrade,
     population: &Population,
     state: &mut State,
