@@ -11,13 +11,14 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx import Broker, Document, JoinSettings, Limits, Subscription, _core
 from sardonyx.errors import JoinStateError
-from sardonyx.generations import publish_generation
+from sardonyx.generations import pin, publish_generation
 from sardonyx.joins.progress import InputProgress
 from sardonyx.spark.joins import rows
 from sardonyx.spark.joins.buckets import segments, task
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES, BatchLog
 from sardonyx.spark.joins.buckets.results import hot_key_warning
 from sardonyx.spark.joins.state import engine_of, moved
+from sardonyx.spark.streams.upgrade import upgrade
 from sardonyx.system.storage import LocalFolder
 from tests.property.profiles import PAIRS, SEED, few_or, shortened
 from tests.support.drivers import join_runs
@@ -281,12 +282,15 @@ def test_an_edit_after_a_plan_without_meanings_keeps_the_state_or_warns(tmp_path
     for number, text in enumerate((FOREVER, query)):
         broker.register("j", text, language="xscl")
         generations[number] = publish_generation(broker, tmp_path / "generations")
+        if has_index:
+            pin(tmp_path / "generations", tmp_path, number)
     settings = {"cost_limit": Limits().cost_limit, **JoinSettings().for_core()}
     log = BatchLog(LocalFolder(tmp_path), settings, False, (generations if has_index else {}).get)
     first = log.record(0, b"", generations[0], 4)
     old = b"SDXPLAN2" + log.plan(first["plan"])[8:-40]  # as release 0.3.0 wrote it
     folder.write(name := f"plan-{hashlib.sha256(old).hexdigest()[:32]}.bin", old)
     folder.write_json("batch-0.json", first | {"plan": name})
+    upgrade(LocalFolder(tmp_path), LocalFolder(tmp_path / "generations"), Limits())
     new = log.plan(log.record(1, b"", generations[1], 4)["plan"])
     since = slice(40, 48)  # the version from which the plan's only join has its state
     assert (new[since] == old[since]) == (warning is None)

@@ -7,11 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from sardonyx.errors import SettingsError
+from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.spark.sinks.kafka import KafkaWriter, checkpoint_id
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.runner import SparkRunner
+from sardonyx.spark.streams.upgrade import SiteInput, is_site_without_record, site_position
+from sardonyx.system.storage import LocalFolder
 
 SITE = SiteSettings(site="a", clusters={"a": {}})
 
@@ -43,6 +45,24 @@ def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, files: dict[str, s
     assert set(tmp_path.rglob("*")) == before
 
 
+def test_the_checkpoint_of_a_newer_release_is_refused(tmp_path: Path) -> None:
+    write(tmp_path, {"sardonyx-stream.json": '{"format": 1000}'})
+    with pytest.raises(GenerationError, match="a newer release"):
+        SparkRunner(SITE, tmp_path)
+
+
+def test_the_offsets_of_the_first_release_count_only_as_far_as_they_are_routed(tmp_path: Path) -> None:
+    ends = {f"offsets/{batch}": log({"documents": {0: 3 + batch}}, {"link.a": {0: 40}}) for batch in range(2)}
+    write(tmp_path, {"here/current": "", "wanted/current": "", "commits/0": "v1", **ends})
+    home, inputs = LocalFolder(tmp_path), [SiteInput("here x", "documents", {0: 9}), SiteInput("b y", "link.a", {0: 2})]
+    assert (is_site_without_record(home, "documents"), is_site_without_record(home, "other")) == (True, False)
+    assert site_position(home, inputs, -1) == (1, {"here x": {0: 3}, "b y": {0: 2}})
+    assert site_position(home, inputs[:1], 1) == (2, {}), "the site has lost a neighbour"
+    SiteCheckpoint(home, SITE).detach(*site_position(home, inputs, 1))
+    assert not is_site_without_record(home, "documents")
+    assert SiteCheckpoint(home, SITE).position({checkpoint_id(home): 1}) == (2, {"here x": {0: 4}, "b y": {0: 2}})
+
+
 def test_a_uri_that_cannot_be_opened_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(SettingsError, match="is a URI"):
@@ -54,7 +74,7 @@ def test_a_uri_that_cannot_be_opened_is_refused(tmp_path: Path, monkeypatch: pyt
 
 def test_the_next_query_begins_after_the_last_committed_batch(tmp_path: Path) -> None:
     def position(committed: int) -> object:
-        return SiteCheckpoint(tmp_path, SITE).position({}, {checkpoint_id(tmp_path): committed})
+        return SiteCheckpoint(tmp_path, SITE).position({checkpoint_id(tmp_path): committed})
 
     write(tmp_path, {"sardonyx-query-1/notes.txt": "not ours"})
     folder = SiteCheckpoint(tmp_path, SITE).begin(7, {"here x": {0: 1}, "b y": {0: 2}}).path
@@ -73,6 +93,6 @@ def test_what_a_detached_query_commits_does_not_count(tmp_path: Path) -> None:
     checkpoint = SiteCheckpoint(tmp_path, SITE)
     folder = checkpoint.begin(7, {"here x": {0: 1}}).path
     write(folder, {"offsets/0": log({"documents": {0: 900}})})
-    checkpoint.detach(*checkpoint.position({}, {}))
+    checkpoint.detach(*checkpoint.position({}))
     write(folder, {"commits/0": "v1"})
-    assert SiteCheckpoint(tmp_path, SITE).position({}, {checkpoint_id(tmp_path): 6}) == (7, {"here x": {0: 1}})
+    assert SiteCheckpoint(tmp_path, SITE).position({checkpoint_id(tmp_path): 6}) == (7, {"here x": {0: 1}})

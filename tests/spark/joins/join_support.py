@@ -22,10 +22,13 @@ from sardonyx.settings import JoinSettings
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins import state as join_state
 from sardonyx.spark.joins.rows import joined_rows
-from sardonyx.spark.joins.state import DurableJoins, oldest_batch
+from sardonyx.spark.joins.state import DurableJoins
+from sardonyx.spark.joins.state_files import oldest_batch
 from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.schemas import JOINED, WITNESSES, arrow_type
+from sardonyx.spark.streams.upgrade import upgrade
 from sardonyx.spark.worker import IndexReference
+from sardonyx.system.storage import open_folder
 from tests.support.drivers import join_runs
 from tests.support.generators.join_text import to_text
 from tests.support.generators.joins import Action, Scenario
@@ -144,6 +147,7 @@ class Driver:
 
     def restart(self) -> None:
         """Forget everything that is not on disk."""
+        upgrade(open_folder(self.checkpoint, "checkpoint"), open_folder(self.store, "store"), LIMITS, marks_new=True)
         self.joins = DurableJoins(self.store, self.checkpoint, self.settings, LIMITS)
 
     @property

@@ -20,9 +20,10 @@ pytest.importorskip("pyspark")
 from sardonyx import Broker
 from sardonyx.errors import JoinStateError
 from sardonyx.settings import JoinSettings
-from sardonyx.spark.joins import state as join_state
+from sardonyx.spark.joins import state_files
 from sardonyx.spark.joins.state import JoinEngine
 from sardonyx.system import durable
+from sardonyx.system.storage import LocalFolder
 from tests.property.profiles import PAIRS, SEED, shortened
 from tests.spark.joins.join_support import Driver, apply, batches_of, documents_of, expected
 from tests.support.drivers import join_runs
@@ -200,10 +201,11 @@ def test_files_are_dropped_and_a_state_that_cannot_be_had_again_is_an_error(tmp_
     made = [_order(number) for number in range(20)]
     for number, documents in enumerate(made):
         driver.batch(number, documents)
-    folder = driver.checkpoint / join_state.FOLDER
-    names = sorted(path.name for path in folder.iterdir())
+    folder = driver.checkpoint / state_files.FOLDER
+    (placements,) = folder.glob("placements-*")
+    names = sorted(path.name for path in folder.iterdir() if path != placements)
     assert names == sorted([*(f"batch-{number}.arrow" for number in range(15, 20)), "state-15.bin", "state-18.bin"])
-    assert join_state.oldest_batch(driver.checkpoint) == 15
+    assert state_files.oldest_batch(driver.checkpoint) == 15
 
     # Replays go back as far as the older of the two states, and later states are forgotten then.
     driver.restart()
@@ -218,6 +220,22 @@ def test_files_are_dropped_and_a_state_that_cannot_be_had_again_is_an_error(tmp_
     driver.restart()
     with pytest.raises(JoinStateError, match="batch 16 is missing"):
         driver.batch(18, made[18])
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_placements_are_kept_only_as_long_as_a_logged_batch_has_them(tmp_path, monkeypatch, restarts):
+    driver, broker = Driver(tmp_path, JoinSettings(), monkeypatch, 3), Broker()
+    for number in range(11):
+        broker.register(f"q{number // 2}", "//order->o[.//sku->a]", language="xscl")
+        if number % 2 == 0:
+            driver.publish(broker)
+        if restarts:
+            driver.restart()
+        driver.batch(number, _order(number))
+    files = state_files.StateFiles(LocalFolder(driver.checkpoint))
+    assert files.batches() == [6, 7, 8, 9, 10]
+    stored = sorted(file.read_bytes() for file in files.folder.path.glob("placements-*"))
+    assert stored == sorted(files.read_batch(number).placements for number in (6, 8, 10))
 
 
 def test_a_batch_of_other_documents_is_not_the_batch_that_was_written(tmp_path, monkeypatch):
@@ -267,7 +285,7 @@ def test_a_replay_arrives_when_it_did_first(tmp_path, monkeypatch):
     assert driver.watermark_us == 4_000_000
 
 
-@pytest.mark.parametrize("name", ["state-0.bin", "batch-0.arrow", "batch-1.arrow"])
+@pytest.mark.parametrize("name", ["state-0.bin", "batch-0.arrow", "batch-1.arrow", "placements-"])
 def test_damaged_files_are_an_error_and_removing_them_a_new_beginning(tmp_path, monkeypatch, name):
     driver = Driver(tmp_path, JoinSettings(), monkeypatch, 3)
     broker = Broker()
@@ -275,13 +293,13 @@ def test_damaged_files_are_an_error_and_removing_them_a_new_beginning(tmp_path, 
     driver.publish(broker)
     driver.batch(0, _order(0))
     driver.batch(1, _order(1))
-    place = driver.checkpoint / join_state.FOLDER / name
+    (place,) = (driver.checkpoint / state_files.FOLDER).glob(f"{name}*")
     whole = place.read_bytes()
     flipped = [whole[:at] + bytes([whole[at] ^ 1 << at % 8]) + whole[at + 1 :] for at in range(0, len(whole), 7)]
     for damaged in (b"", whole[:-1], whole[: len(whole) // 2], *flipped):
         place.write_bytes(damaged)
         driver.restart()
-        with pytest.raises(JoinStateError, match=f"{name}: .*remove the folder"):
+        with pytest.raises(JoinStateError, match=f"{place.name}: .*remove the folder"):
             driver.batch(1, _order(1))
     shutil.rmtree(place.parent)
     driver.restart()

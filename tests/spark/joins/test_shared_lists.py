@@ -10,13 +10,18 @@ import pytest
 pytest.importorskip("pyspark")
 from pyspark.sql import functions as sf
 
-from sardonyx import Broker, Document, JoinSettings, Subscription
-from sardonyx.generations import publish_generation
+from sardonyx import Broker, Document, JoinSettings, Subscription, _core
+from sardonyx.generations import pin, publish_generation
+from sardonyx.joins.engine import core_state
 from sardonyx.spark import join, match_each_batch
-from sardonyx.spark.joins import state as join_state
+from sardonyx.spark.joins import state_files
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
+from sardonyx.spark.joins.state import load_index
+from sardonyx.spark.joins.timing import UNTIMED
 from sardonyx.spark.portability import SPARK
-from tests.spark.joins.join_support import Driver
+from sardonyx.spark.streams.checkpoint import RECORD
+from sardonyx.system.storage import LocalFolder
+from tests.spark.joins.join_support import LIMITS, Driver
 from tests.spark.spark_support import configured
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle, counted, table_of
@@ -94,7 +99,29 @@ def test_a_repeated_reply_is_no_request_by_the_list_of_a_former_subscriber(tmp_p
     assert [row[1] for row in found.elements()] == ["b"] * count
 
 
-@pytest.mark.parametrize("unshared_batches", [0, 2])
+def place_as_a_release(driver, batch, numbering):
+    """Log an attempt without documents, whose new joins are placed as by a release. The next attempt keeps that."""
+    generation, engine = pin(driver.store, driver.checkpoint, batch), driver.joins._engine
+    state = None if engine is None else core_state(engine.save())
+    placements = _core.upgrade_placements(load_index(generation, LIMITS), numbering, state)
+    nothing = state_files.WITNESSES.empty_table()
+    logged = state_files.LoggedBatch(generation.content_hash, placements, SETTINGS.for_core(), 0, nothing, UNTIMED)
+    state_files.StateFiles(LocalFolder(driver.checkpoint)).write_batch(batch, logged)
+
+
+def log_as_a_release(driver, numbering, monkeypatch):
+    """Turn the checkpoint into one of a release, whose batches name a numbering and have no placements."""
+    files = state_files.StateFiles(LocalFolder(driver.checkpoint))
+    with monkeypatch.context() as earlier:
+        batches = {batch: files.read_batch(batch) for batch in files.batches()}
+        earlier.setattr(state_files, "NUMBERING", numbering)
+        for batch, logged in batches.items():
+            files.write_batch(batch, logged)
+    for file in (driver.checkpoint / RECORD, *files.folder.path.glob("placements-*")):
+        file.unlink()
+
+
+@pytest.mark.parametrize("unshared_batches", [0, 3])
 @pytest.mark.parametrize("restarts", [False, True])
 def test_the_driver_follows_subscribers_that_come_and_go(tmp_path, monkeypatch, unshared_batches, restarts):
     """The first batches may be numbered as by release 0.5.0. A restart repeats the last batch."""
@@ -106,10 +133,11 @@ def test_the_driver_follows_subscribers_that_come_and_go(tmp_path, monkeypatch, 
         library.change(wanted)
         expected = sorted(row[2] for row in library.publish(documents(batch)).elements())
         (rows,) = table_of(documents(batch)).to_batches()
-        with monkeypatch.context() as earlier:
-            if batch < unshared_batches:
-                earlier.setattr(join_state, "_NUMBERING", 3)
-            driver.batch(batch, rows)
+        if batch < unshared_batches:
+            place_as_a_release(driver, batch, 3)
+        driver.batch(batch, rows)
+        if restarts and batch == unshared_batches - 1:
+            log_as_a_release(driver, 3, monkeypatch)
         if restarts:
             driver.restart()
             driver.batch(batch, rows)
@@ -136,10 +164,11 @@ def test_the_driver_replays_subscribers_with_optional_conditions(tmp_path, monke
         part = stream[6 * batch : 6 * batch + 6]
         expected = sorted(row[2] for row in library.publish(part).elements())
         (rows,) = table_of(part).to_batches()
-        with monkeypatch.context() as earlier:
-            if batch < former_batches:
-                earlier.setattr(join_state, "_NUMBERING", 4)
-            driver.batch(batch, rows)
+        if batch < former_batches:
+            place_as_a_release(driver, batch, 4)
+        driver.batch(batch, rows)
+        if batch == former_batches - 1:
+            log_as_a_release(driver, 4, monkeypatch)
         driver.restart()
         driver.batch(batch, rows)
         assert sorted(driver.told.rows[batch]["notification_id"].to_pylist()) == expected

@@ -43,10 +43,10 @@ class Timing(NamedTuple):
 
     @classmethod
     def of_logged(cls, logged: Mapping[str, Any]) -> Timing:
-        """From a record with the fields of `logged`, which earlier releases lack."""
-        progress = [InputProgress(*each) for each in logged.get("progress", ())]
-        advances = [Advance(*each) for each in logged.get("advances", ())]
-        return cls(progress, logged.get("advance_us"), logged.get("has_clock", False), advances)
+        """From a record with the fields of `logged`."""
+        progress = [InputProgress(*each) for each in logged["progress"]]
+        advances = [Advance(*each) for each in logged["advances"]]
+        return cls(progress, logged["advance_us"], logged["has_clock"], advances)
 
 
 UNTIMED = Timing()

@@ -29,39 +29,37 @@ class SiteCheckpoint:
     """Where the last query of a site stopped. Not thread-safe."""
 
     def __init__(self, home: Location, settings: SiteSettings) -> None:
-        """Raises `SettingsError` if the folder is that of another site or stream. Writes nothing."""
+        """Raises `SettingsError` if the folder is that of another site. Writes nothing."""
         home = open_folder(home, "the checkpoint of a site")
         self._home, self._site = home, settings.site
         self._state = home.read_json(_STATE)
         owner = self._site if self._state is None else self._state["site"]
         if owner != self._site:
             raise SettingsError(f"{home} is the checkpoint of the site {owner}: give {self._site} its own folder")
-        if self._state is None and not self._is_usable(settings.topic("documents")):
-            raise SettingsError(f"{home} holds the files of another stream: give the site {self._site} its own folder")
 
-    @property
-    def has_topic_ids(self) -> bool:
-        """False for a checkpoint of version 0.1, whose offsets may be those of deleted topics."""
-        return self._state is not None
+    def check_not_foreign(self) -> None:
+        """Raise `SettingsError` if the folder is no site's, and yet a stream has used it."""
+        if self._state is not None:
+            return
+        if SparkLogs(self._home).last_planned() >= 0 or not set(self._home.names()).isdisjoint(_WRITTEN):
+            raise SettingsError(
+                f"{self._home} holds the files of another stream: give the site {self._site} its own folder"
+            )
 
-    def position(
-        self, topics: Mapping[str, str], committed: Mapping[str, int]
-    ) -> tuple[int, dict[str, dict[int, int]]]:
+    def position(self, committed: Mapping[str, int]) -> tuple[int, dict[str, dict[int, int]]]:
         """The number of the next batch, and the offsets before it by source, as far as they are known.
 
-        `topics` has the topic of each source, in the query's order. `committed` is `Progress.batches`: Spark may have
-        died before recording a batch that Kafka has committed.
+        `committed` is `Progress.batches`: Spark may have died before recording a batch that Kafka has committed.
         """
-        first = 0 if self._state is None else self._state["first_batch"]
-        last = max(self._logs().last_committed(), committed.get(checkpoint_id(self._home), -1) - first)
-        logged = self._offsets(last)
+        last_in_kafka = committed.get(checkpoint_id(self._home), -1)
         if self._state is None:
-            is_same = [topic for source in logged for topic in source] == list(topics.values())
-            found = {name: logged[n][topic] for n, (name, topic) in enumerate(topics.items())} if is_same else {}
-        elif last < 0:
+            return last_in_kafka + 1, {}
+        first = self._state["first_batch"]
+        last = max(self._logs().last_committed(), last_in_kafka - first)
+        if last < 0:
             found = dict(self._state["sources"])
         else:
-            sources = zip(self._state["sources"], logged, strict=False)
+            sources = zip(self._state["sources"], self._offsets(last), strict=False)
             found = {name: offsets for (name, _), source in sources for offsets in source.values()}
         offsets = {name: {int(number): offset for number, offset in its.items()} for name, its in found.items()}
         return first + last + 1, offsets
@@ -77,9 +75,9 @@ class SiteCheckpoint:
 
     def begin(self, first_batch: int, starts: Mapping[str, Mapping[int, int]]) -> Folder:
         """Record a new query with the starting offsets of its sources, and return the folder for Spark."""
-        former = self._folder()
+        former = None if self._state is None else self._folder()
         self.detach(first_batch, starts)
-        if former is not self._home:
+        if former is not None:
             with suppress(OSError):
                 former.delete_tree()
         return self._folder()
@@ -92,18 +90,9 @@ class SiteCheckpoint:
         self._state = {"site": self._site, "query": number, "first_batch": first_batch, "sources": [*starts.items()]}
         self._home.write_json(_STATE, self._state)
 
-    def _is_usable(self, documents: str) -> bool:
-        """Whether a folder without our state file is unused, or was written for this site by version 0.1."""
-        logged = self._offsets(self._logs().last_planned())
-        if logged and documents not in logged[0]:
-            return False
-        names = set(self._home.names())
-        if names >= {"here", "wanted"}:
-            return True
-        return self._logs().last_committed() < 0 and names.isdisjoint(_WRITTEN)
-
     def _folder(self) -> Folder:
-        return self._home if self._state is None else self._home / f"sardonyx-query-{self._state['query']}"
+        assert self._state is not None, "it has begun"
+        return self._home / f"sardonyx-query-{self._state['query']}"
 
     def _logs(self) -> SparkLogs:
         return SparkLogs(self._folder())

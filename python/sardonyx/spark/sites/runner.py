@@ -52,7 +52,7 @@ from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.job_descriptions import described
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.columns import WitnessColumns
-from sardonyx.spark.joins.state import oldest_batch
+from sardonyx.spark.joins.state_files import oldest_batch
 from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.sessions import start_callback_server
@@ -68,6 +68,7 @@ from sardonyx.spark.sites.second_stage import SecondStage
 from sardonyx.spark.sites.sources import Input, find_inputs, may_hide_documents, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
 from sardonyx.spark.sources.logs import SparkLogs
+from sardonyx.spark.streams import upgrade
 from sardonyx.spark.streams.idle import IdleTime
 from sardonyx.spark.streams.stuck_tasks import StuckTasks
 from sardonyx.spark.streams.ticks import Ticks
@@ -112,7 +113,7 @@ class SparkRunner:
         """`checkpoint` is the path or URI of a folder, `trigger_s` the time between batches in seconds.
 
         Raises `SettingsError` on Spark Connect, for a URI that Spark cannot open, and for the folder of another site
-        or stream.
+        or stream. Raises `GenerationError` for the checkpoint of a newer release.
         """
         require_classic("a site on Spark")
         self.settings = settings
@@ -121,7 +122,10 @@ class SparkRunner:
         """What the second stage had written when this runner began."""
         spark = local_session(settings=CONNECTOR) if isinstance(checkpoint, str) and is_remote(checkpoint) else None
         self._home = open_folder(checkpoint, "the checkpoint of a site", spark, exclusive=True)
+        upgrade.check_format(self._home)
         self._checkpoint = SiteCheckpoint(self._home, settings)
+        if not upgrade.is_site_without_record(self._home, settings.topic("documents")):
+            self._checkpoint.check_not_foreign()
         self._catalog = Catalog(settings)
         self._trigger_s = trigger_s
         self._stop = threading.Event()
@@ -222,6 +226,7 @@ class SparkRunner:
         self._connect()
         self._dispatcher.begin()
         self._home.invalidate()  # the runner that is fenced now may have written
+        self._upgrade_checkpoint()
         watches = [TopicWatch(self._catalog, self.settings.own_topics())]
         watches += [TopicWatch(self._catalog, [one.topic], one.neighbour) for one in self._inputs[1:]]
         first_batch, starts = self._resume()
@@ -287,22 +292,31 @@ class SparkRunner:
             self._handling.release()
         return True
 
+    def _upgrade_checkpoint(self) -> None:
+        """Bring the checkpoint to the current format, once no other runner writes to it."""
+        if upgrade.is_site_without_record(self._home, self.settings.topic("documents")):
+            inputs = [upgrade.SiteInput(one.name, one.topic, self._routed_offsets(one)) for one in self._inputs]
+            last_in_kafka = self._routed.batches.get(checkpoint_id(self._home), -1)
+            self._checkpoint.detach(*upgrade.site_position(self._home, inputs, last_in_kafka))
+        upgrade.upgrade(self._home, self._home / "population", self.settings.limits, marks_new=True)
+
     def _position(self) -> tuple[int, dict[str, dict[int, int]]]:
-        topics = {one.name: one.topic for one in self._inputs}
-        return self._checkpoint.position(topics, self._routed.batches)
+        return self._checkpoint.position(self._routed.batches)
+
+    def _routed_offsets(self, one: Input) -> dict[int, int]:
+        """How far Kafka has committed the routing of an input."""
+        if one.neighbour is None:
+            return document_offsets(committed(self._reader, one.topic, range(one.partitions)), one.topic_id)
+        return dict(clients.positions_of(one.name, self._routed.positions))
 
     def _resume(self) -> tuple[int, dict[Input, dict[int, int]]]:
         """Set where routing continues; returns the next batch number, and the offsets that Spark reads from."""
         first_batch, checkpointed = self._position()
 
         def start(one: Input) -> dict[int, int]:
-            if one.neighbour is None:
-                routed = document_offsets(committed(self._reader, one.topic, range(one.partitions)), one.topic_id)
-            else:
-                routed = dict(clients.positions_of(one.name, self._routed.positions))
-            read = checkpointed.get(one.name, {})
-            if self._checkpoint.has_topic_ids:  # Spark has also passed the transaction markers after the last record
-                routed |= {number: max(offset, routed.get(number, 0)) for number, offset in read.items()}
+            routed, read = self._routed_offsets(one), checkpointed.get(one.name, {})
+            # Spark has also passed the transaction markers after the last record.
+            routed |= {number: max(offset, routed.get(number, 0)) for number, offset in read.items()}
             routed = self._offsets[one.site] = one.resume(self.settings, routed)
             if not self._has_joins():
                 return dict(routed)

@@ -11,6 +11,7 @@ import json
 import logging
 import time
 import uuid
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from pyspark.sql import SparkSession
@@ -18,18 +19,19 @@ from pyspark.sql import SparkSession
 from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.generations import pinned, pinned_batches
 from sardonyx.spark.joins import JoinsOn, check_joins_on
-from sardonyx.spark.joins.state import FOLDER, oldest_batch
+from sardonyx.spark.joins.state_files import FOLDER, oldest_batch
 from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.system.storage import Folder
 
-__all__ = ["Checkpoint", "CheckpointPlace"]
+__all__ = ["FORMAT", "RECORD", "Checkpoint", "CheckpointPlace"]
 
-_STREAM = "sardonyx-stream.json"
-"""`query_id`: Spark's id of the query. `joins_from`: the batch since which joins have run, null if they are off.
-`joins_on`: where they run; the driver if it is absent.
-`with_kind`: see `Checkpoint.keeps_kind`.
+FORMAT = 1
+"""The format of all `sardonyx-*` files of a checkpoint. Each format has its steps in `upgrade.py`."""
+RECORD = "sardonyx-stream.json"
+"""`format`: see `FORMAT`. `query_id`: Spark's id of the query. `joins_from`: the batch since which joins have run, null
+if they are off. `joins_on`: where they run. `with_kind`: see `Checkpoint.keeps_kind`.
 `stream_id`: see `Checkpoint.stream_id`. Before the first batch only `created_ms`, see `Checkpoint.mark_new`."""
 _WRITTEN = "sardonyx-written.json"
 """The last batch that a pipeline wrote completely: a hash of its `offsets`, and its number of `documents`."""
@@ -54,7 +56,7 @@ class Checkpoint:
     def __init__(
         self, place: CheckpointPlace, *, joins: bool, allow_state_loss: bool, joins_on: JoinsOn | None = None
     ) -> None:
-        """`joins` is whether the stream runs joins. Writes nothing."""
+        """The files must have the current `FORMAT`. `joins` is whether the stream runs joins. Writes nothing."""
         self.folder, self.logs, self._has_scheme = place
         self.joins_on = self._choose(joins, joins_on)
         """Where joins run. A stream keeps what it began with."""
@@ -67,14 +69,11 @@ class Checkpoint:
     @property
     def stream_id(self) -> str | None:
         """The id by which a sink recognises this stream; `None` before its first start."""
-        if recorded := self._recorded().get("stream_id"):
-            return str(recorded)
-        named = self.folder.read_json("sardonyx-run.json")
-        return self.logs.query_id() if named is None else str(named["run"])
+        return self._recorded().get("stream_id") or self.logs.query_id()
 
     def renew_id(self) -> None:
         """Become a new stream for sinks."""
-        self.folder.write_json(_STREAM, self._recorded() | {"stream_id": uuid.uuid4().hex})
+        self._record(self._recorded() | {"stream_id": uuid.uuid4().hex})
 
     def keeps_kind(self, wanted: bool) -> bool:
         """Whether joined rows have `kind` and `due`, if the user has not said so. Call it before pinning a batch.
@@ -83,7 +82,7 @@ class Checkpoint:
         """
         recorded = self._recorded()
         if wanted and "with_kind" not in recorded and not pinned_batches(self.folder):
-            self.folder.write_json(_STREAM, recorded := recorded | {"with_kind": True})
+            self._record(recorded := recorded | {"with_kind": True})
         return bool(recorded.get("with_kind"))
 
     @property
@@ -103,7 +102,7 @@ class Checkpoint:
     def mark_new(self) -> None:
         """Record when an unused checkpoint was created: it cannot have lost the pins of a query that starts later."""
         if not self._recorded() and not pinned_batches(self.folder):
-            self.folder.write_json(_STREAM, {"created_ms": time.time_ns() // 10**6})
+            self._record({"created_ms": time.time_ns() // 10**6})
 
     def record_written(self, batch_id: int, documents: int | None) -> None:
         """Record that the results of so many documents are in the sink; `None` before they are replaced."""
@@ -144,13 +143,12 @@ class Checkpoint:
             joins_from = batch_id
         ids = {"query_id": query_id, "stream_id": self.stream_id, "joins_on": self.joins_on}
         ids |= {name: value for name, value in self._recorded().items() if name == "with_kind"}
-        self.folder.write_json(_STREAM, {**ids, "joins_from": joins_from if self._joins else None})
+        self._record({**ids, "joins_from": joins_from if self._joins else None})
         self._entered = {query_id}
 
     def _choose(self, joins: bool, wanted: JoinsOn | None) -> JoinsOn:
         check_joins_on(wanted or "driver")
-        default: JoinsOn = "driver" if wanted is None or pinned_batches(self.folder) else wanted
-        chosen: JoinsOn = self._recorded().get("joins_on", default)
+        chosen: JoinsOn = self._recorded().get("joins_on", wanted or "driver")
         if wanted not in (None, chosen):
             _LOG.warning("%s continues to join on the %s: joins_on applies to new checkpoints", self.folder, chosen)
         if chosen == "executors" and not joins:
@@ -194,11 +192,14 @@ class Checkpoint:
         return any(generation is not None and generation.joins for generation in used)
 
     def _joins_from(self) -> int | None:
-        first: int | None = self._recorded().get("joins_from", 0)
+        first: int | None = self._recorded().get("joins_from")
         return first
 
     def _recorded(self) -> dict[str, Any]:
-        return self.folder.read_json(_STREAM) or {}
+        return {name: value for name, value in (self.folder.read_json(RECORD) or {}).items() if name != "format"}
+
+    def _record(self, values: Mapping[str, Any]) -> None:
+        self.folder.write_json(RECORD, {"format": FORMAT, **values})
 
     def _offsets_hash(self, batch_id: int) -> str:
         return hashlib.sha256(self.logs.offsets(batch_id)).hexdigest()

@@ -34,7 +34,7 @@ from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions
 from sardonyx.spark.streams.handlers import BatchHandler, CallbackHandler, MatchColumn, MicroBatch, Write
 from sardonyx.spark.streams.reports import BatchReport
 from sardonyx.spark.streams.stream_joins import JoinOptions, StreamJoins
-from sardonyx.spark.streams.upgrade import locate
+from sardonyx.spark.streams.upgrade import locate, upgrade
 
 __all__ = ["EachBatch", "match_each_batch", "open_checkpoint"]
 
@@ -107,6 +107,7 @@ def match_each_batch(
     Raises `SettingsError`, and in the first batch the errors of reading subscriptions. That batch
     also raises `GenerationError` or `JoinStateError` if `checkpoint` belongs to another query, or lacks the pins or
     join state of earlier batches; `allow_state_loss` continues without those. Use the function for one query at a time.
+    The call itself upgrades the checkpoint of an earlier release, and raises these two errors if it cannot.
 
         write = lambda matched, batch_id: matched.write.mode("overwrite").parquet(f"results/batch={batch_id}")
         each = match_each_batch("subscriptions.yaml", "state", write)
@@ -122,7 +123,7 @@ def match_each_batch(
         subscriptions, place.folder / OWN_DIRECTORY, limits, dtd, allow_empty=allow_empty_subscriptions
     )
     options = JoinOptions(settings, joins_on, with_kind, with_uncertainty)
-    opened = open_checkpoint(place, options, allow_state_loss=allow_state_loss)
+    opened = open_checkpoint(place, followed, options, allow_state_loss=allow_state_loss)
     readers = OwnReaders(SourceState(place.folder, place.logs))
     handler = CallbackHandler(MatchColumn(columns, arrival, typed_fields), readers, write, write_joined, on_batch)
     each = EachBatch(opened, followed, columns, options, handler, notification_ids, is_remote=uses_connect())
@@ -130,8 +131,11 @@ def match_each_batch(
     return each
 
 
-def open_checkpoint(place: CheckpointPlace, joins: JoinOptions, *, allow_state_loss: bool) -> Checkpoint:
-    """The checkpoint for an `EachBatch`. Raises `SettingsError`."""
+def open_checkpoint(
+    place: CheckpointPlace, subscriptions: FollowedSubscriptions, joins: JoinOptions, *, allow_state_loss: bool
+) -> Checkpoint:
+    """The checkpoint for an `EachBatch`, in the current format. Raises `SettingsError`, and what `upgrade` raises."""
+    upgrade(place.folder, subscriptions.directory, subscriptions.limits)
     has_joins = joins.settings is not None
     return Checkpoint(place, joins=has_joins, allow_state_loss=allow_state_loss, joins_on=joins.joins_on)
 
@@ -193,7 +197,7 @@ class EachBatch:
         is_skipped = partial(self._handler.is_skipped, batch_id=batch_id)
         with self._joins.run(begun, matcher.index, matcher._population.areas, is_skipped) as joined:
             if joined is not None:
-                arrival_us = pinned_arrival(self.checkpoint.folder, batch_id) or time.time_ns() // 1000
+                arrival_us = pinned_arrival(self.checkpoint.folder, batch_id)
                 current = MicroBatch(batch_id, batch, joined, matcher, arrival_us, started)
                 matched = self._handler.match(current)
                 self._handler.write(matched, current)
@@ -207,6 +211,8 @@ class EachBatch:
         rows = self._joins.read(self._handler.documents(batch))
         if self.matcher is None:
             self._columns.warn_of_options(rows)
+            if self._is_remote:  # the client may not see the server's files
+                upgrade(self.checkpoint.folder, self._followed.directory, self._followed.limits)
         self.checkpoint.enter(batch.sparkSession, batch_id)
         self._handler.prepare(batch.sparkSession, has_ticks=self._joins.has_ticks)
         return rows

@@ -22,7 +22,7 @@ from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins, check_spark
 from sardonyx.spark.joins.deadlines import chosen_columns, has_deadlines
-from sardonyx.spark.joins.state import oldest_batch
+from sardonyx.spark.joins.state_files import oldest_batch
 from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.jvm.queries import runs_until_stopped
 from sardonyx.spark.portability import is_connect

@@ -26,8 +26,9 @@ from sardonyx.joins.restarts import changed_joins, dropped_state_warnings
 from sardonyx.spark.joins.timing import UNTIMED, Timing
 from sardonyx.system.storage import Folder
 
-__all__ = ["RETAINED_BATCHES", "BatchLog"]
+__all__ = ["FOLDER", "RETAINED_BATCHES", "BatchLog"]
 
+FOLDER = "sardonyx-buckets"
 RETAINED_BATCHES = 10
 """Batches whose records, pins and index files are kept. Spark normally replays only the last one."""
 
@@ -46,11 +47,10 @@ class BatchLog:
     ) -> None:
         """`pinned` gives the generation of an earlier batch."""
         self._pinned = pinned
-        self._folder = checkpoint / "sardonyx-buckets"
+        self._folder = checkpoint / FOLDER
         self._settings = dict(settings)
         self._allow_state_loss = allow_state_loss
         self._serial: set[str] = set()
-        self._has_planned = False
 
     def record(
         self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int, timing: Timing = UNTIMED
@@ -58,9 +58,9 @@ class BatchLog:
         """The record of a batch; its `plan` is None until the first join. `buckets` counts for a new stream only."""
         # Spark does not fsync its log, so after a power cut a batch id may name other documents.
         identity = {"content_hash": generation.content_hash, "offsets": _digest(offsets or b"")}
-        if (found := self._read(batch_id)) is not None and identity.items() <= found.items():
-            return {"due": {}} | found
-        before = self._read(batch_id - 1) or {}
+        if (found := self.read(batch_id)) is not None and identity.items() <= found.items():
+            return found
+        before = self.read(batch_id - 1) or {}
         if batch_id > 0 and not before:
             if not self._allow_state_loss:
                 raise self._unusable(f"batch-{batch_id - 1}.json")
@@ -70,11 +70,6 @@ class BatchLog:
             plan, moved = self._next_plan(plan, generation, batch_id)
             if moved:
                 due["moved"] = sorted({*due.get("moved", ()), *moved})
-        elif plan and not self._has_planned:
-            # A plan of release 0.4.0 lacks the names under which buckets store quiet periods.
-            index = _core.Index.load(generation.path, verify=False)
-            plan = self._store(index, _core.JoinPlan(index, self.plan(plan), may_change=True), plan)
-        self._has_planned = True
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
         record |= {"arrival_us": time.time_ns() // 1000, "due": due, **timing.logged()}
         self._folder.write_json(f"batch-{batch_id}.json", record)
@@ -98,9 +93,6 @@ class BatchLog:
         index = _core.Index.load(generation.path, verify=False)
         saved = None if former is None else self.plan(former)
         earlier = None if saved is None else self._index_of(batch_id - 1)
-        if earlier is not None:
-            # Plans of release 0.3.0 and earlier know a join only by its text. Planning again adds the meanings.
-            saved = _core.JoinPlan(earlier, saved, may_change=True).saved
         plan = _core.JoinPlan(index, saved, may_change=True, lost=batch_id)
         if earlier is not None:
             for warning in dropped_state_warnings(changed_joins(earlier, index), ()):
@@ -108,9 +100,9 @@ class BatchLog:
         if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
             _LOG.warning("joins that run in one task: %s; the first, %r, because %s", len(new), *new[0])
         self._serial = {name for name, _ in plan.serial}
-        return self._store(index, plan, former), plan.moved
+        return self.store(index, plan, former), plan.moved
 
-    def _store(self, index: _core.Index, plan: _core.JoinPlan, former: str | None) -> str:
+    def store(self, index: _core.Index, plan: _core.JoinPlan, former: str | None) -> str:
         """Write a plan unless it equals the former one, and return its name."""
         warn_of_separate_patterns(index.separate_join_patterns, plan.placed_joins(index))
         if (name := _plan_name(plan.saved)) != former:
@@ -119,14 +111,15 @@ class BatchLog:
 
     def _index_of(self, batch_id: int) -> _core.Index | None:
         """The index of an earlier batch; None, with a warning, if that index is lost."""
-        recorded = (self._read(batch_id) or {}).get("content_hash")
+        recorded = (self.read(batch_id) or {}).get("content_hash")
         with suppress(SardonyxError, OSError):
             if (generation := self._pinned(batch_id)) is not None and generation.content_hash == recorded:
                 return _core.Index.load(generation.path, verify=False)
         _LOG.warning("the index of batch %s cannot be read: joins that were edited since may start empty", batch_id)
         return None
 
-    def _read(self, batch_id: int) -> dict[str, Any] | None:
+    def read(self, batch_id: int) -> dict[str, Any] | None:
+        """The record of a batch, if there is one."""
         try:
             return self._folder.read_json(f"batch-{batch_id}.json")
         except ValueError as error:
@@ -136,7 +129,7 @@ class BatchLog:
         """Delete old records, those of batches that Spark has taken back, and their plans."""
         kept = range(batch_id - RETAINED_BATCHES + 1, batch_id + 1)
         wanted = {f"batch-{number}.json" for number in kept} | {
-            (self._read(number) or {}).get("plan") for number in kept
+            (self.read(number) or {}).get("plan") for number in kept
         }
         for name in self._folder.names():
             if name.startswith(("batch-", "plan-")) and name not in wanted:

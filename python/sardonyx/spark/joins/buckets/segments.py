@@ -29,7 +29,7 @@ STATE_NAME = "sardonyx"
 """The name of the map in Spark's state store."""
 
 FORMAT = 2
-"""Format 1, of release 0.3.0 and earlier, has one watermark for all streams."""
+"""Of the head. A head without `watermarks`, as in a new bucket, has its `clock_us` for all streams."""
 PIECE_BYTES = 2 * 1024 * 1024
 """Part of the format."""
 

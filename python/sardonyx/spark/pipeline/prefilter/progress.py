@@ -1,6 +1,6 @@
 """Tells the service up to which moment the prefilter has handed over its source, so that joins wait for the rest.
 
-The report is the offset of a consumer group, which needs no topic, and which earlier releases ignore.
+The report is the offset of a consumer group, which needs no topic.
 """
 
 from __future__ import annotations
