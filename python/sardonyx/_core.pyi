@@ -32,6 +32,7 @@ __all__ = [
     "Projection",
     "Restructuring",
     "Splitter",
+    "TimeZone",
     "Tree",
     "View",
     "__version__",
