@@ -1,4 +1,4 @@
-"""Plays scripts of calls on a broker, with only the API of release 0.6.0, so that the release can play them too.
+"""Plays scripts of calls on a broker, with only the API of the last release, so that it can play them too.
 
 As a program, it reads pickled scripts from its input, and writes what `play` returns for each.
 """
@@ -12,9 +12,9 @@ from dataclasses import astuple
 from sardonyx import Broker, BrokerSettings, Document, Subscription
 
 
-def play(settings, calls, make_broker=Broker):
+def play(settings, calls):
     """For each call the refused ids, or the notifications and the failed subscriptions in their order."""
-    broker = make_broker(BrokerSettings(**settings))
+    broker = Broker(BrokerSettings(**settings))
     outcomes = []
     for method, argument in calls:
         if method == "register":

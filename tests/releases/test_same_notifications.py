@@ -1,21 +1,13 @@
-"""Random populations get the notifications of release 0.6.0, which is built from the git history.
-
-Deadlines that are due at one moment fire in the order of their stored nodes. So the whole order is compared with
-joins in the layout of that release, and today's layout must give the same notifications in each call. The one
-corrected result is the mark of a tie within a document, which `tests/property/` compares with its definition.
-"""
+"""Random populations get the notifications of the last release, which is built from the git history, in its order."""
 
 import os
 import pickle
 import subprocess
 import sys
-from collections import Counter
 from datetime import timedelta
-from functools import partial
 
 import pytest
 
-from tests.joins.sharing import broker_with_fixed_conditions
 from tests.releases import replaying
 from tests.support.drivers import join_runs
 from tests.support.generators import xquery_populations
@@ -24,7 +16,7 @@ from tests.support.generators.join_rules import scenario_with_rules
 from tests.support.generators.joins import scenario
 from tests.support.generators.joins_over_time import scenario_over_time
 from tests.support.generators.pick import RandomPick
-from tests.support.release_build import built
+from tests.support.release_build import LAST_RELEASE, built
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1200)]
 
@@ -77,49 +69,17 @@ SCRIPTS = {
 }
 
 
-def unordered(outcomes):
-    return [tuple(map(Counter, outcome)) if isinstance(outcome, tuple) else outcome for outcome in outcomes]
-
-
-def with_corrected_ties(released, today):
-    """The release's outcomes, with the mark `tie` where that has since replaced no mark or `before_start`."""
-    corrected = []
-    for outcome, todays_outcome in zip(released, today, strict=True):
-        if isinstance(outcome, tuple):
-            rows, failures = outcome
-            ties = {row[:-1] for row in todays_outcome[0] if row[-1] == "tie" and row[5] != "total"}
-            rows = [
-                (*row[:-1], "tie") if row[:-1] in ties and row[-1] in (None, "before_start") else row for row in rows
-            ]
-            corrected.append((rows, failures))
-        else:
-            corrected.append(outcome)
-    return corrected
-
-
-def without_totals(outcomes):
-    """In the release, the order of totals that are due at one moment can differ from run to run."""
-    published = (outcome for outcome in outcomes if isinstance(outcome, tuple))
-    return [([row for row in rows if row[5] != "total"], failures) for rows, failures in published]
-
-
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("population", SCRIPTS)
-def test_notifications_and_their_order_are_those_of_the_release(population, tmp_path):
+def test_notifications_and_their_order_are_those_of_the_release(population):
     scripts = [SCRIPTS[population](seed) for seed in SEEDS]
-    environment = os.environ | {"PYTHONPATH": str(built("cc5db0b"))}
+    environment = os.environ | {"PYTHONPATH": str(built(LAST_RELEASE))}
     command = [sys.executable, "-P", replaying.__file__]
     released = subprocess.run(command, input=pickle.dumps(scripts), env=environment, stdout=subprocess.PIPE, check=True)
     count = 0
     for seed, script, outcomes in zip(SEEDS, scripts, pickle.loads(released.stdout), strict=True):
-        found = replaying.play(*script)
-        expected = with_corrected_ties(outcomes, found)
-        if found != outcomes:
-            assert population not in ("pairs", "transformations"), seed
-            assert unordered(found) == unordered(expected), seed
-            in_former_layout = replaying.play(*script, partial(broker_with_fixed_conditions, tmp_path))
-            assert without_totals(in_former_layout) == without_totals(expected), seed
-        count += sum(len(outcome[0]) for outcome in expected if isinstance(outcome, tuple))
+        assert replaying.play(*script) == outcomes, seed
+        count += sum(len(outcome[0]) for outcome in outcomes if isinstance(outcome, tuple))
     assert count > 10 * len(SEEDS)
 
 
