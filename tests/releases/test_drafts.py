@@ -15,7 +15,7 @@ from tests.releases.writers import drafts
 from tests.releases.writers.drafts import INPUTS_BY_VERSION, LAYOUTS
 
 FIXTURES = Path(__file__).with_name("fixtures")
-VERSIONS = {"49b9b82": "0.5.0", "cc5db0b": "0.6.0"}
+VERSIONS = {"49b9b82": "0.5.0", "cc5db0b": "0.6.0", "30c70b4": "0.7.0"}
 CASES = [
     (release, name, layout)
     for release, version in VERSIONS.items()
@@ -71,11 +71,21 @@ def test_a_saved_draft_gives_the_tables_of_the_release(folder: Path, release: st
     assert drafts.with_draft(name, layout, draft) == released(folder, name, layout)["with the draft"]
 
 
-@pytest.mark.parametrize("release", ["cc5db0b"])
+@pytest.mark.parametrize("release", ["cc5db0b", "30c70b4"])
 def test_the_saved_drafts_have_kinds_of_records(folder: Path) -> None:
     options = yaml.safe_load((folder / "mixed, linked.yaml").read_text())["field_options"]
     assert options == {"record_kinds": True, "whole_files": True}
     assert released(folder, "mixed", "linked")["with the draft"].keys() >= {"sale", "refund", "book"}
+
+
+@pytest.mark.parametrize("release", ["30c70b4"])
+def test_a_saved_draft_keeps_its_short_names_and_padded_values(folder: Path) -> None:
+    """So `name` stays the buyer's, although a later document has another."""
+    tables = drafts.with_draft("notices", "plain", folder / "notices, plain.yaml")
+    rows = next(table["rows"] for name, table in tables.items() if name != "dead_letters")
+    assert [(row["region"], row["name"]) for row in rows] == [
+        (f"{' ' * number}North {number} ", f" City {number}") for number in (1, 2, 3)
+    ]
 
 
 @pytest.mark.parametrize(("release", "name", "layout"), [case for case in CASES if case != SHARED_TABLE])

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import lzma
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -20,12 +21,13 @@ from tests.releases.archives import extract
 from tests.releases.writers import invoices, outages, service, tenants
 from tests.releases.writers.service import resume, settings_of
 from tests.service.conftest import stop_jobs
-from tests.support.databases import sql
+from tests.support.databases import empty_database, sql
 
 FIXTURES = Path(__file__).with_name("fixtures")
 FIXTURE = FIXTURES / "f61aa92" / "service"
 INVOICES = FIXTURES / "49b9b82" / "invoices"
 PAYMENTS = FIXTURES / "cc5db0b" / "invoices"
+BALANCES = FIXTURES / "30c70b4" / "balances"
 FORMER_REMEDY = "Once the cause is gone, register it again."
 REWORDED = {
     "The service was down ": "The service was stopped, too busy or unable to write ",
@@ -211,20 +213,34 @@ def test_the_links_of_a_readers_mail_work(tmp_path):
 
 
 @pytest.mark.parametrize("data", ["data", pytest.param("restored", marks=pytest.mark.soak), "moved"])
-def test_both_payment_rules_continue(data, tmp_path, request, caplog):
+@pytest.mark.parametrize("release", ["cc5db0b", "30c70b4"])
+def test_both_payment_rules_continue(release, data, tmp_path, request, caplog):
     """They keep their queries and open invoices, as does an edited rule. Samples and a paused rule stay as they are."""
-    extract(PAYMENTS / "service.tar.xz", tmp_path)
+    fixture = FIXTURES / release / "invoices"
+    extract(fixture / "service.tar.xz", tmp_path)
     if data == "restored":
         restore(invoices.settings_of(tmp_path / data), tmp_path / "backup.db")
     if data == "moved":
         move(invoices, tmp_path / (data := "data"), request)
     found = invoices.resume_payments(tmp_path / data, tmp_path / "keys.json")
-    assert found == json.loads((PAYMENTS / "expected.json").read_text())
+    assert found == json.loads((fixture / "expected.json").read_text())
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
 
 
-def test_the_form_opens_the_payment_rules_and_keeps_their_queries(tmp_path):
-    extract(PAYMENTS / "service.tar.xz", tmp_path)
+@pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
+def test_a_payment_rule_continues_after_a_month(kind, tmp_path, request):
+    """Its open invoices are reported at their deadlines, and its reported invoices are not reported again."""
+    extract(BALANCES / "service.tar.xz", tmp_path)
+    url = empty_database(request.getfixturevalue("server")) if kind == "postgresql" else None
+    if url:
+        sql(url, lzma.decompress((BALANCES / "postgresql.sql.xz").read_bytes()).decode())
+    assert invoices.resume_balances(tmp_path, url) == json.loads((BALANCES / "expected.json").read_text())
+
+
+@pytest.mark.parametrize("release", ["cc5db0b", "30c70b4"])
+def test_the_form_opens_the_payment_rules_and_keeps_their_queries(release, tmp_path):
+    fixture = FIXTURES / release / "invoices"
+    extract(fixture / "service.tar.xz", tmp_path)
     keys = json.loads((tmp_path / "keys.json").read_text())
     with invoices.serving(tmp_path / "data", keys, invoices.PAYMENTS_RESUMED_S) as session:
         for name, direction in {"unpaid": "outgoing", "not paid to us": "incoming"}.items():
@@ -233,7 +249,7 @@ def test_the_form_opens_the_payment_rules_and_keeps_their_queries(tmp_path):
             assert form.values["direction"] == [direction]
             form.save()
             assert session.pending(name) == waiting != []
-        assert session.rules() == json.loads((PAYMENTS / "expected.json").read_text())["rules"]
+        assert session.rules() == json.loads((fixture / "expected.json").read_text())["rules"]
 
 
 def test_a_payment_rule_reads_structured_forms_only_after_the_better_rule_is_saved(tmp_path):
@@ -263,8 +279,9 @@ def test_a_payment_rule_reads_structured_forms_only_after_the_better_rule_is_sav
         assert "better rule" not in user.get("/subscriptions/unpaid")
 
 
-def test_a_rule_that_the_release_paused_can_be_resumed(tmp_path):
-    extract(PAYMENTS / "service.tar.xz", tmp_path)
+@pytest.mark.parametrize(("release", "open_at_the_pause"), [("cc5db0b", []), ("30c70b4", ["R-1"])])
+def test_a_rule_that_the_release_paused_can_be_resumed(release, open_at_the_pause, tmp_path):
+    extract(FIXTURES / release / "invoices" / "service.tar.xz", tmp_path)
     keys = json.loads((tmp_path / "keys.json").read_text())
     with invoices.serving(tmp_path / "data", keys, invoices.PAYMENTS_RESUMED_S) as session:
         session.operator.ok("POST", "/v1/subscriptions/paused/resume")
@@ -274,8 +291,9 @@ def test_a_rule_that_the_release_paused_can_be_resumed(tmp_path):
         for _ in range(60):
             session.step()
         reported = [each["document_id"] for each in session.operator.get("/v1/notifications?subscription_id=paused")]
-    # R-3 was paid before the pause. The release has dropped the deadlines that were open then.
+    # R-3 was paid before the pause. Release cc5db0b has dropped the deadlines that were open then.
     assert [number for number in reported if number in ("R-3", "R-8", "R-9")] == ["R-8"]
+    assert set(open_at_the_pause) <= set(reported)
 
 
 @pytest.mark.parametrize(

@@ -79,6 +79,21 @@ def order(number: int, more: str = "") -> str:
     )
 
 
+def notice(number: int, more: str = "") -> str:
+    """It has padded values, versions that look like decimals, a local time, and a time with seven decimal places."""
+    lots = "".join(
+        f"<lot code=' L-{number}.{lot} '><title>\n    Roads {number}.{lot}\n  </title>"
+        f"<value> {number}{lot}.50 </value></lot>"
+        for lot in (1, 2)
+    )
+    return (
+        f"<notice><region>{' ' * number}North {number} </region><version>1.{'1'.ljust(number, '0')}</version>"
+        f"<opens>2026-05-0{number}T09:30:00</opens><sent>2026-04-0{number}T09:30:00.1234567Z</sent>"
+        f"<text xml:space='preserve'>  Line {number}  </text><buyer><name> City {number}</name></buyer>"
+        f"<bids>{'N/A' if number == 2 else number}</bids><blank>{' ' * number}</blank>{lots}{more}</notice>"
+    )
+
+
 XSD = """\
 <schema xmlns="http://www.w3.org/2001/XMLSchema" xmlns:o="urn:orders" targetNamespace="urn:orders"
         elementFormDefault="qualified">
@@ -126,6 +141,9 @@ FILES = {
     "mixed/1.xml": export(1),
     "mixed/2.xml": dump(0),
     "mixed/3.xml": "<note><to>Ana</to><text>Call back</text></note>",
+    "notices/1.xml": notice(1),
+    "notices/2.xml": notice(2),
+    "later/notices/3.xml": notice(3, "<winner><name> Mill </name></winner>"),
     "later/invoices/4.xml": invoice(4, _BANK.format(4)).replace("2026-05-04", "soon"),
     "later/invoices/5.xml": "<invoice",
     "later/books/2.xml": dump(3, more="<isbn>none</isbn>"),
@@ -145,13 +163,14 @@ INPUTS_OF_0_5 = {
     "orders": ("orders order.xsd", "line"),
 }
 """The arguments from which a draft is made, and an array of that draft."""
-INPUTS = INPUTS_OF_0_5 | {
+INPUTS_OF_0_6 = INPUTS_OF_0_5 | {
     "exports": ("exports", "item"),
     "exports by path": ("exports --names path", "sale"),
     "mixed": ("mixed", "item"),
 }
 """Release 0.6.0 adds several kinds of records, in one dump and under different roots, and names by path."""
-INPUTS_BY_VERSION = {"0.5.0": INPUTS_OF_0_5, "0.6.0": INPUTS}
+INPUTS = INPUTS_OF_0_6 | {"notices": ("notices", "lot")}
+INPUTS_BY_VERSION = {"0.5.0": INPUTS_OF_0_5, "0.6.0": INPUTS_OF_0_6, "0.7.0": INPUTS}
 LAYOUTS = {"plain": "", "exploded": "--explode {}", "linked": "--linked"}
 
 

@@ -8,10 +8,17 @@ joins.
 
 In release 0.6.0, one stream has both ready-made payment rules with their second alerts, and samples. One further rule
 is paused, and another has been edited, so that its state was rebuilt from the stored documents.
+
+Release 0.7.0 does the same, with a separate stream for sent invoices.
+It also writes the folder `balances` beside FOLDER, and needs a second argument for that:
+the URL of an empty database of a new PostgreSQL server, whose `pg_dump` is on the path. That service has watched the
+invoices of `LEDGER` for a month, with the preselected rule. The release has then moved a copy of it to PostgreSQL.
 """
 
 import json
+import lzma
 import re
+import shutil
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -28,7 +35,7 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Document, __version__
 from sardonyx.service import Service, ServiceSettings, create_app
-from sardonyx.service.operations.backup import backup
+from sardonyx.service.operations.backup import backup, restore
 from tests.console import ledger
 from tests.console.forms import Form
 from tests.console.week import _as_the_only_time
@@ -36,6 +43,7 @@ from tests.releases.archives import pack, write_lists
 from tests.releases.writers.deadlines import START
 from tests.releases.writers.outages import STEP, Polled, PolledSettings
 from tests.releases.writers.service import wait_until
+from tests.releases.writers.sql import dump
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import stop_jobs
 from tests.service.tenants.conftest import ROOMY, User
@@ -149,7 +157,7 @@ class Session:
 
     def rules(self) -> list[dict[str, Any]]:
         fields = ("subscription_id", "query", "language", "stream", "endpoint", "paused")
-        rows = self.operator.get("/v1/subscriptions")
+        rows = self.operator.get("/v1/subscriptions?limit=1000")
         return sorted(({field: row.get(field) for field in fields} for row in rows), key=str)
 
     def pending(self, name: str) -> list[dict[str, Any]]:
@@ -160,14 +168,16 @@ class Session:
 
 
 @contextmanager
-def serving(data: Path, keys: dict[str, str], seconds: float) -> Iterator[Session]:
-    """A service that starts so many seconds after `START`."""
+def serving(
+    data: Path, keys: dict[str, str], seconds: float, settings: ServiceSettings | None = None
+) -> Iterator[Session]:
+    """A service that starts so many seconds after `START`, by default with `settings_of` its data."""
     clock = SimulatedClock()
     clock.move(START + timedelta(seconds=seconds) - clock.now())
     without_dns = patch("socket.getfqdn", lambda *_: "client.example.org")  # for EHLO, smtplib would ask DNS
     with pytest.MonkeyPatch.context() as patches, _as_the_only_time(clock, patches), without_dns, mail_server() as box:
         stop_jobs(patches, "firing deadlines", "reporting conditions", "watching rules")
-        service = Service(settings_of(data), clock)
+        service = Service(settings or settings_of(data), clock)
         if not keys:
             keys["operator"] = (data / "key").read_text().strip()
         client = TestClient(create_app(service))  # it is not entered, since the service would then poll by itself
@@ -260,6 +270,8 @@ PAYMENT_RULES = {
 PAYMENTS_RESUMED_S = 150
 """So many seconds after `START`, and soon after its stop, the service with these rules continues."""
 
+_MIGRATIONS = {"0.6.0": "0029", "0.7.0": "0031"}
+
 
 def _payment(text: str, **entry: str) -> str:
     return ledger.entry(ledger.transaction(text), **entry)
@@ -282,7 +294,17 @@ def fill_payments(folder: Path) -> None:
         files = [("files", (name, text.encode())) for name, text in samples.items()]
         session.operator.ok("POST", "/upload", files=files)
         for name, (title, fields) in PAYMENT_RULES.items():
-            Form(session.operator, f"/alerts/new?stream=ubl&profile=ubl&finished={title}").save(**fields, name=name)
+            stream = "ubl"
+            if name == "not paid to us" and __version__ != "0.6.0":
+                session.operator.ok("POST", "/separate-stream", data={"stream": "ubl", "direction": "incoming"})
+                stream = "ubl-sent"
+                session.publish(stream, "before the rule", ledger.invoice("R-0"))
+            Form(session.operator, f"/alerts/new?stream={stream}&profile=ubl&finished={title}").save(
+                **fields, name=name
+            )
+        if __version__ != "0.6.0":
+            for number in ("R-5", "R-10"):
+                session.publish("ubl-sent", f"sent {number}", ledger.invoice(number))
         session.publish("ubl", "R-1", ledger.invoice("R-1"))
         session.publish("ubl", "R-2", ledger.invoice("R-2", reference="RF471004", syntax="cii"))
         for number in ("R-3", "R-4", "R-5"):
@@ -293,8 +315,9 @@ def fill_payments(folder: Path) -> None:
         wait_for_replay(session, "edited")
         session.publish("ubl", "R-7", ledger.invoice("R-7"))
         session.wait_for_mail()
-    assert sql(data / "sardonyx.db", "SELECT * FROM sardonyx_version") == [("0029",)]
-    assert sql(data / "sardonyx.db", "SELECT count(*) FROM sardonyx_join_rebuild") == [(1,)]
+    assert sql(data / "sardonyx.db", "SELECT * FROM sardonyx_version") == [(_MIGRATIONS[__version__],)]
+    rebuilds = 1 if __version__ == "0.6.0" else 2  # since then, a paused join has such a row too
+    assert sql(data / "sardonyx.db", "SELECT count(*) FROM sardonyx_join_rebuild") == [(rebuilds,)]
     backup(settings_of(data), folder / "backup.db")
     (folder / "keys.json").write_text(json.dumps(keys))
 
@@ -336,17 +359,147 @@ def resume_payments(data: Path, keys_file: Path) -> dict[str, list[Any]]:
         }
 
 
-SCENARIOS = {"0.5.0": (fill, resume), "0.6.0": (fill_payments, resume_payments)}
+def _invoices(*numbers: str, more: str = "", **options: str) -> list[tuple[str, str, str]]:
+    """Invoices of 500 EUR, with `more` elements after their numbers."""
+    payloads = {number: ledger.invoice(number, "500.00", **options) for number in numbers}
+    return [("ubl", number, text.replace("</ID>", f"</ID>{more}", 1)) for number, text in payloads.items()]
+
+
+def _credit_note(number: str, invoice: str) -> tuple[str, str, str]:
+    reference = f"<a:InvoiceDocumentReference><ID>{invoice}</ID></a:InvoiceDocumentReference>"
+    ((stream, _, text),) = _invoices(number, more=f"<a:BillingReference>{reference}</a:BillingReference>")
+    return stream, number, text.replace("i:Invoice", "i:CreditNote").replace("Invoice-2", "CreditNote-2")
+
+
+def _booking(reference: str, text: str, amount: str = "500.00") -> str:
+    """A transfer with the bank's reference."""
+    return _payment(text, amount=amount, more=f"<AcctSvcrRef>{reference}</AcctSvcrRef>")
+
+
+def _statement(name: str, *entries: str) -> tuple[str, str, str]:
+    return "camt", name, ledger.statement(name, *entries)
+
+
+def _cases(series: str) -> list[tuple[str, str, str]]:
+    """Invoices whose numbers begin with `series`, and the credit note and statements for them."""
+    returned = ledger.transaction(f"{series}-8", more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>")
+    half = _booking(f"{series}03", f"{series}-3", "250.00")
+    return [
+        *_invoices(*(f"{series}-{number}" for number in (1, 2, 3, 4, 5, 6, 7, 8, 9))),
+        *_invoices(f"{series}-10", more="<DueDate>2025-08-01</DueDate>"),
+        *_invoices(f"{series}-11", f"{series}-12", reference=f"Rent {series}77"),
+        ("ubl", f"{series}-1 corrected", ledger.invoice(f"{series}-1", "450.00")),
+        _credit_note(f"{series}-credit", f"{series}-7"),
+        _statement(f"{series} first", _booking(f"{series}01", f"{series}-2", "250.00"), half),
+        _statement(
+            f"{series} second",
+            half,
+            _booking(f"{series}02", f"{series}-2", "250.00"),
+            _booking(f"{series}04", f"Invoices {series}-4 and {series}-5"),
+            _booking(f"{series}05", f"{series}-6"),
+            _booking(f"{series}06", f"{series}-8"),
+            _booking(f"{series}07", f"Rent {series}77"),
+        ),
+        _statement(f"{series} third", ledger.entry(returned, amount="500.00", direction="CRDT")),
+    ]
+
+
+LEDGER = {
+    0: _cases("A"),
+    20: _cases("B"),
+    31: [_statement("late", _booking("A08", "A-9"))],
+    32: [_statement("after the upgrade", _booking("B08", "B-9"), _booking("B09", "B-3", "250.00"))],
+    51: [],
+}
+"""By day, the stream, id and payload of each document. The fixture is saved after `SAVED_DAY`.
+
+The deadlines of the series A have then passed, and the series B is open. In both, invoice 1 is corrected and unpaid,
+2 is paid in halves, and one half of 3 is in two statements. One transfer names 4 and 5, but covers only one of them.
+Invoice 6 is paid, 7 has a credit note, the payment of 8 is returned, and 9 is paid later. Invoice 10 is not yet due.
+One transfer has the reference that 11 and 12 share.
+"""
+SAVED_DAY = 31
+
+
+@contextmanager
+def serving_on(day: float, data: Path, keys: dict[str, str], url: str | None = None) -> Iterator[Session]:
+    """The service of the `LEDGER`, which has no settings for streams."""
+    settings = settings_of(data).model_copy(update={"streams": {}, "store": url})
+    with serving(data, keys, day * 86_400, settings) as session:
+        yield session
+
+
+def _run_day(session: Session, day: int) -> None:
+    """Wait for the alarms that fell due while the service was off, and publish the day's documents."""
+    for _ in range(45):  # more than the hour for publishers' retries
+        dues = [datetime.fromisoformat(each["due"]) for each in session.pending("unpaid")]
+        if all(due > session.service.clock.now() for due in dues):
+            break
+        for _ in range(10):
+            session.step()
+    for document in LEDGER[day]:
+        session.publish(*document)
+    for _ in range(3):
+        session.step()
+    session.wait_for_mail()
+
+
+def fill_balances(folder: Path) -> None:
+    keys: dict[str, str] = {}
+    for day in (day for day in LEDGER if day <= SAVED_DAY):
+        with serving_on(day, folder / "data", keys) as session:
+            if day == 0:
+                samples = {"S-1.xml": ledger.invoice("S-1"), "sample.xml": ledger.statement("sample", _payment("S-1"))}
+                files = [("files", (name, text.encode())) for name, text in samples.items()]
+                session.operator.ok("POST", "/upload", files=files)
+                form = Form(session.operator, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days")
+                form.save(address="ana@example.org", name="unpaid")
+            _run_day(session, day)
+    (folder / "keys.json").write_text(json.dumps(keys))
+
+
+def resume_balances(folder: Path, url: str | None = None) -> dict[str, list[Any]]:
+    """Go through the remaining days. Returns the rules, and the open invoices, notifications and mails of each day."""
+    keys, found = json.loads((folder / "keys.json").read_text()), {}
+    for day in (day for day in LEDGER if day > SAVED_DAY):
+        with serving_on(day, folder / "data", keys, url) as session:
+            found.setdefault("rules", session.rules())
+            found[f"open before day {day}"] = sorted(
+                [each["documents"], each["due"]] for each in session.pending("unpaid")
+            )
+            _run_day(session, day)
+            found[f"notifications until day {day}"] = _notifications(session.operator)
+            texts = (mail.text for mail in session.mailbox.mails)
+            found[f"mailed on day {day}"] = sorted({name for text in texts for name in re.findall(r"\b[AB]-\d+", text)})
+    return found
+
+
+def _write_balances(target: Path, url: str) -> None:
+    with tempfile.TemporaryDirectory() as name, tempfile.TemporaryDirectory() as moved:
+        fill_balances(folder := Path(name))
+        pack(folder, target / "service.tar.xz")
+        data, keys = Path(moved, "data"), json.loads((folder / "keys.json").read_text())
+        shutil.copytree(folder / "data", data)
+        restore(settings_of(data).model_copy(update={"store": url}), data / "sardonyx.db")
+        with serving_on(SAVED_DAY + 0.5, data, keys, url) as session:
+            assert session.pending("unpaid")
+        (target / "postgresql.sql.xz").write_bytes(lzma.compress(dump(url)))
+        write_lists(resume_balances(folder), target / "expected.json")
+
+
+SCENARIOS = {"0.5.0": (fill, resume), **dict.fromkeys(("0.6.0", "0.7.0"), (fill_payments, resume_payments))}
 """By version."""
 
 
-def main(target: Path) -> None:
+def main(target: Path, url: str = "") -> None:
     fill_folder, resume_folder = SCENARIOS[__version__]
     with tempfile.TemporaryDirectory() as name:
         fill_folder(folder := Path(name))
         pack(folder, target / "service.tar.xz")
         write_lists(resume_folder(folder / "data", folder / "keys.json"), target / "expected.json")
+    if __version__ == "0.7.0":
+        _write_balances(target.with_name("balances"), url)
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main(Path(sys.argv[1]), *sys.argv[2:])

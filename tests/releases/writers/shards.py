@@ -25,7 +25,7 @@ shard_status = first_of("routing.kafka.admin.shard_status", "routing.kafka.shard
 status = first_of("routing.kafka.admin.status", "routing.kafka.status")
 ShardWorker = first_of("routing.kafka.data.shard_worker", "routing.kafka.shard_worker").ShardWorker
 
-PREFIXES = {"0.2.0": "sharded-", "0.3.0": "routed-", "0.4.0": "reported-"}
+PREFIXES = {"0.2.0": "sharded-", "0.3.0": "routed-", "0.4.0": "reported-", "0.7.0": "keyed-"}
 """By version. Tests restore the sites under the same names, because the hashes of tables may depend on them."""
 TURNS = 4
 SUBSCRIPTIONS = {
@@ -36,6 +36,11 @@ SUBSCRIPTIONS = {
     ],
     "oslo": [Subscription("alerts", "/alert"), Subscription("covered", "/alert[state]")],
 }
+DOUBTFUL_IN_PARIS = [
+    Subscription("any order", "/order[sku = 1 or 'none']"),
+    Subscription("pair", "/order[sku->a] FOLLOWED BY{a = b, 1 h} /order[sku->b]", "xscl"),
+]
+"""Release 0.7.0 also stores a condition that is always true, and a join that the site's workers do not run."""
 
 
 def documents(turn: int) -> list[Document]:
@@ -82,6 +87,8 @@ def main(target: Path) -> None:
         london = set_shards(sites, "london", 2)
         for name, subscriptions in SUBSCRIPTIONS.items():
             sites.register(name, *subscriptions)
+        if __version__ == "0.7.0":
+            sites.register("paris", *DOUBTFUL_IN_PARIS)
         _run(sites)
         every = sites.settings.values()
         groups = [group for settings in every for group in (settings.group, settings.link_group())]

@@ -14,14 +14,15 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from sardonyx import Broker
+from sardonyx import Broker, __version__
 from tests.releases.archives import pack, write_lists
 from tests.releases.writers.deadlines import BATCHES, QUERIES, joins
 from tests.releases.writers.kafka import dump
 from tests.routing.kafka_sites import Sites, knows_all, until
 from tests.support.servers import kafka
 
-PREFIX = "timed-"
+PREFIXES = {"0.3.0": "timed-", "0.7.0": "plain-"}
+"""By version."""
 LINKS = [("paris", "london")]
 FIELDS = ("subscription_id", "kind", "notification_id", "documents", "due", "result")
 
@@ -58,12 +59,15 @@ def resume(sites: Sites) -> list[list[Any]]:
 
 def main(target: Path) -> None:
     with tempfile.TemporaryDirectory() as name, kafka.running(folder := Path(name)) as servers:
-        sites = Sites(folder, servers, LINKS, prefix=PREFIX)
+        sites = Sites(folder, servers, LINKS, prefix=PREFIXES[__version__])
         sites.register("london", *joins(QUERIES))
         _run_london(sites, [0, 1])
         with sites.running("paris"):
             _publish(sites, 2)
-            until(lambda: len(sites.records("paris", f"link.{PREFIX}london")) == sum(map(len, BATCHES[:3])), "the link")
+            until(
+                lambda: len(sites.records("paris", f"link.{sites.prefix}london")) == sum(map(len, BATCHES[:3])),
+                "the link",
+            )
         every = sites.settings.values()
         groups = [group for settings in every for group in (settings.group, settings.link_group())]
         saved = dump(sites.admin, [topic for settings in every for topic in settings.own_topics()], groups)

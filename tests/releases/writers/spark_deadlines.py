@@ -6,6 +6,9 @@ In the repository's root, with the Python of the release, for `driver` and `exec
 
 Batches 0 and 1 have documents, and a tick then fires the first deadlines. The last batch has documents again; its
 results are written, but it is not committed. On the driver, the tick and that batch are logged after a snapshot.
+
+With the further argument `upgraded`, the release continues the checkpoint of 0.6.0 instead. It replays the last batch,
+and adds a join and an uncommitted batch that give no result. So the results stay those of the earlier fixture.
 """
 
 import json
@@ -25,11 +28,12 @@ from sardonyx import Broker, Document, __version__
 from sardonyx.spark import BatchReport, PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.session import local_session
-from tests.releases.archives import pack, write_lists
+from tests.releases.archives import extract, pack, write_lists
 from tests.releases.writers.deadlines import BATCHES, BATCHES_SINCE_0_6, QUERIES, SINCE_0_4, SINCE_0_6, at, joins
 from tests.releases.writers.spark import ROOT, START_S, files_with_paths
 from tests.support.kafka_admin import until
 
+_FIXTURE_OF_0_6 = Path(__file__).parents[1] / "fixtures" / "cc5db0b" / "spark"
 COLUMNS = ["subscription_id", "kind", "notification_id", "document_id", "document_ids", "unix_micros(due)", "result"]
 FIELDS = {"items": {"path": "/*/n", "type": "long"}, "first_id": "/*/id[1]"}
 NESTED_FIELDS = {
@@ -57,7 +61,9 @@ SCENARIOS = {
     "0.4.0": Scenario(QUERIES | SINCE_0_4, FIELDS | NESTED_FIELDS),
     "0.5.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS, FIELDS | NESTED_FIELDS),
     "0.6.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS | SINCE_0_6, FIELDS | NESTED_FIELDS, BATCHES_SINCE_0_6),
-    "0.7.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS | _TEXTS_ON_THE_RIGHT, FIELDS | NESTED_FIELDS, BATCHES_SINCE_0_6),
+    "0.7.0": Scenario(
+        QUERIES | SINCE_0_4 | QUIET_CLASS | _TEXTS_ON_THE_RIGHT, FIELDS | NESTED_FIELDS, BATCHES_SINCE_0_6
+    ),
 }
 """By version."""
 
@@ -123,14 +129,32 @@ def fill(spark: SparkSession, folder: Path, scenario: Scenario, joins_on: str) -
         if number == 1:
             with streaming(spark, folder, scenario) as wait_for:
                 wait_for(joined_by_step(scenario)[0])
+    _remove_last_commit(folder)
+
+
+def _upgrade(spark: SparkSession, folder: Path, joins_on: str) -> None:
+    extract(_FIXTURE_OF_0_6 / f"{joins_on}.tar.xz", folder)
+    relocate(folder, ROOT, folder)
+    subscriptions = json.loads((folder / "subscriptions.json").read_text())
+    new = {"id": "new", "query": "/memo[id > 0][id->a] FOLLOWED BY{a = b, 1 d} /memo[id->b]", "language": "xscl"}
+    (folder / "subscriptions.json").write_text(json.dumps([*subscriptions, new]))
+    memo = {"document_id": "memo", "payload": "<memo><id>1</id></memo>", "time": at(12).isoformat()}
+    (folder / "in" / "memo.json").write_text(json.dumps(memo))
+    os.utime(folder / "in" / "memo.json", (START_S + 2.5,) * 2)
+    run_pipeline(settings_of(folder, SCENARIOS["0.6.0"], joins={"grace": "1 h"}), spark=spark)
+    _remove_last_commit(folder)
+
+
+def _remove_last_commit(folder: Path) -> None:
     last = max(folder.glob("checkpoint/commits/[0-9]*"), key=lambda file: int(file.name))
     for file in [last, *folder.rglob(".*.crc")]:
         file.unlink()
 
 
-def resume(spark: SparkSession, folder: Path, scenario: Scenario) -> list[list[Any]]:
+def resume(spark: SparkSession, folder: Path, scenario: Scenario, *, is_upgraded: bool = False) -> list[list[Any]]:
     """Replay the last batch, wait for the deadlines that need no document, and add a batch. Returns all results."""
     _, replayed, ticked, last = joined_by_step(scenario)
+    replayed = 0 if is_upgraded else replayed
     with streaming(spark, folder, scenario) as wait_for:
         wait_for(replayed + ticked)
         put(folder, scenario, 3)
@@ -146,11 +170,23 @@ def relocate(folder: Path, old: object, new: object) -> None:
         file.write_text(file.read_text().replace(str(old), str(new)))
 
 
-def main(target: Path, joins_on: str) -> None:
+def _write_upgraded(spark: SparkSession, folder: Path, joins_on: str, target: Path) -> None:
+    _upgrade(spark, folder, joins_on)
+    relocate(folder, folder, ROOT)
+    pack(folder, target / f"upgraded-{joins_on}.tar.xz")
+    relocate(folder, ROOT, folder)
+    expected = json.loads((_FIXTURE_OF_0_6 / "expected.json").read_text())["results"]
+    assert resume(spark, folder, SCENARIOS["0.6.0"], is_upgraded=True) == expected
+
+
+def main(target: Path, joins_on: str, upgraded: str = "") -> None:
     spark, scenario = local_session(cores=1), SCENARIOS[__version__]
     for name, value in {**STATE_STORE, "spark.sql.shuffle.partitions": "2"}.items():
         spark.conf.set(name, value)
     with tempfile.TemporaryDirectory() as name, patch("sardonyx.spark.joins.state.SNAPSHOT_BATCHES", 2):
+        if upgraded:
+            _write_upgraded(spark, Path(name), joins_on, target)
+            return
         fill(spark, folder := Path(name), scenario, joins_on)
         relocate(folder, folder, ROOT)
         pack(folder, target / f"{joins_on}.tar.xz")
@@ -159,4 +195,4 @@ def main(target: Path, joins_on: str) -> None:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), sys.argv[2])
+    main(Path(sys.argv[1]), *sys.argv[2:])

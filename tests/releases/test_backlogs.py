@@ -1,0 +1,25 @@
+"""A service of release 30c70b4 delivers its backlog under the issued ids, and publishes no old document again."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.releases.archives import extract
+from tests.releases.writers import backlogs
+from tests.support.databases import empty_database, sql
+
+FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "backlogs"
+
+
+@pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
+def test_the_service_continues(kind, tmp_path, request, caplog):
+    """It also keeps its open deadlines, a paused join and doubtful queries. In PostgreSQL, it stays in `public`."""
+    extract(FIXTURE / f"{kind}.tar.xz", tmp_path)
+    url = empty_database(request.getfixturevalue("server")) if kind == "postgresql" else None
+    found = backlogs.resume(tmp_path, url)
+    assert found["published again"] == found["notifications after the same input"] == []
+    assert found == json.loads((FIXTURE / f"{kind}.json").read_text())
+    assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
+    if url:
+        assert sql(url, "SELECT schemaname FROM pg_tables WHERE tablename = 'document'") == [("public",)]

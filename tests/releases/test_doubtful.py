@@ -1,0 +1,26 @@
+"""The doubtful queries in an index of release 30c70b4 load, and give the answers of that release."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from sardonyx import Broker
+from tests.releases.recompiling import recompiled
+from tests.releases.writers.doubtful import DOCUMENTS, SUBSCRIPTIONS
+from tests.releases.writers.index import answers
+
+FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "doubtful"
+
+pytestmark = pytest.mark.parametrize("load", [Broker.load, recompiled])
+
+
+def test_all_queries_load_with_their_answers(load):
+    broker = load(FIXTURE / "index.sdx")
+    assert sorted(broker) == sorted(each.subscription_id for each in SUBSCRIPTIONS)
+    assert answers(broker, DOCUMENTS) == json.loads((FIXTURE / "expected.json").read_text())["answers"]
+
+
+def test_they_keep_their_answers_when_saved_again(load, tmp_path):
+    load(FIXTURE / "index.sdx").save(tmp_path / "index.sdx")
+    assert answers(load(tmp_path / "index.sdx"), DOCUMENTS) == answers(load(FIXTURE / "index.sdx"), DOCUMENTS) != []
