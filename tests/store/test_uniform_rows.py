@@ -7,13 +7,14 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import sqlalchemy as sa
 
+from sardonyx import Document
 from sardonyx.errors import SettingsError
 from sardonyx.joins.engine import Pause
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import SharedSettings
 from sardonyx.store import Store, shared_settings, sources, tables
 from sardonyx.store.joins import join_advances
-from sardonyx.store.service import keys
+from sardonyx.store.service import keys, outbox
 from tests.support.databases import sql
 
 NOW = datetime(2025, 5, 1, tzinfo=UTC)
@@ -62,15 +63,26 @@ def test_a_long_item_can_be_replaced_and_removed(store, migrate):
     assert sources.load(store, "in", "to")[1] == {"y" * 2595: "new"}
 
 
+def test_a_received_document_with_a_long_id_is_not_sent_back(store, migrate):
+    document = Document("é" * 450, "<a/>", "shop")
+    unsent = outbox.Outbox(store)
+    outbox.note_received(store, [document])
+    store.publish([document], store.broker())
+    migrate()
+    assert [each.is_own for each in unsent.next(10)] == [False]
+
+
 @pytest.mark.parametrize("broker", [{}, {"limits": {"repair": True}}])
-def test_shared_settings_that_were_left_out_override_nothing(store, migrate, broker):
+def test_shared_settings_that_were_left_out_are_no_change(store, migrate, broker):
     settings = PublishingSettings(broker=broker)
     shared = SharedSettings.of(settings, None, "salt", {}, [])
+    content = shared.to_json()
     del shared.values["broker"]["joins"]["time_zone"]
     if not broker:
         del shared.values["broker"]["limits"]["repair"]
     migrate(sa.insert(tables.shared_settings).values(token="1", content=shared.to_json(), is_draining=False))
     assert SharedSettings.from_json(shared_settings.load(store, "1")).overridden(settings) == []
+    assert shared_settings.latest(store) == content  # or the service would drain Spark's tasks, and warn of replays
 
 
 def test_the_role_of_a_service_suffices_for_it_and_that_of_a_reader_does_not(store_database):
@@ -84,3 +96,22 @@ def test_the_role_of_a_service_suffices_for_it_and_that_of_a_reader_does_not(sto
     sql(store_database, grant.format("INSERT, UPDATE, DELETE"))
     Store(url).close()
     assert sql(store_database, "SELECT version_num > '0031' FROM sardonyx_version") == [(True,)]
+
+
+@pytest.mark.parametrize("is_owner", [False, True])
+def test_a_role_that_sees_only_some_rows_is_refused(store_database, is_owner):
+    role = f"test_{uuid.uuid4().hex}"
+    sql(
+        store_database,
+        f"CREATE ROLE {role} LOGIN",
+        f"GRANT ALL ON sardonyx_version, {', '.join(tables.metadata.tables)} TO {role}",
+        "INSERT INTO api_key (name, hash, scopes, expires_at) VALUES ('a browser', 'session', 'admin', now())",
+        "ALTER TABLE api_key ENABLE ROW LEVEL SECURITY",
+        "CREATE POLICY of_tenant ON api_key USING (tenant = current_user)",
+        *([f"ALTER TABLE api_key OWNER TO {role}, FORCE ROW LEVEL SECURITY"] if is_owner else []),
+        "UPDATE sardonyx_version SET version_num = '0031'",
+    )
+    with pytest.raises(SettingsError, match=r"row-level security.*api_key.*as the owner.*BYPASSRLS"):
+        Store(store_database.replace("postgres@", f"{role}@"))
+    Store(store_database).close()
+    assert sql(store_database, "SELECT parent FROM api_key") == [(keys.NO_PARENT,)]

@@ -50,7 +50,10 @@ _PAUSE_SECONDS = 0.8
 
 HOW_TO_UPGRADE = "start this release's service on it, or open it once with `sardonyx.store.Store`"
 _REFUSALS = {
-    ("42501",): ("this role lacks a privilege", f"as the owner of its tables, {HOW_TO_UPGRADE}"),
+    ("42501",): (
+        "this role lacks a privilege",
+        f"as the owner of its tables, {HOW_TO_UPGRADE}. If a table forces row-level security, the role needs BYPASSRLS",
+    ),
     ("25006",): ("the connection is read-only", f"on the primary, with a role that may write, {HOW_TO_UPGRADE}"),
     _LOCK_CONFLICTS: (
         "its tables stay locked",
@@ -140,6 +143,8 @@ def migrate(connection: sa.Connection, namespace: Namespace) -> None:
         return
     revision, *_ = revisions_in(catalog, VERSION_TABLE) or [shared_revision(catalog, _known_revisions())]
     if is_postgresql:
+        # This gives an error where a policy would hide rows, which the migrations would leave in their old form.
+        catalog.execute("SET LOCAL row_security = off")
         _upgrade_in_attempts(connection, catalog, revision)
     else:
         with keeping_copy(catalog, revision, is_own_file(catalog)):

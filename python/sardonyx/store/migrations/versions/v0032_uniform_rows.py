@@ -47,8 +47,11 @@ def _hash_long_items(connection: sa.Connection) -> None:
     key = ("source_id", "stream", "item")
     items = sa.table("source_item", *(sa.column(name, sa.Text) for name in key), sa.column("mark", EXACT_TEXT))
     may_be_long = bytes_of(*items.c[key]) >= _LONGEST_KEY // _LONGEST_ESCAPE
-    candidates = sa.select(items, sa.type_coerce(items.c.item, EXACT_TEXT).label("text")).where(may_be_long)
-    for source_id, stream, stored, mark, item in connection.execute(candidates).all():
+    # The table also has other state, such as the documents received from a site, whose keys are never hashed.
+    sources = sa.table("source", sa.column("source_id"), sa.column("stream"))
+    is_of_source = sa.exists().where(sources.c.source_id == items.c.source_id, sources.c.stream == items.c.stream)
+    rows = sa.select(items, sa.type_coerce(items.c.item, EXACT_TEXT).label("text"))
+    for source_id, stream, stored, mark, item in connection.execute(rows.where(may_be_long, is_of_source)).all():
         if not item.startswith(_HASHED) and len(json.dumps(source_id + stream + item)) > _LONGEST_KEY:
             hashed = sa.literal(_HASHED + hashlib.sha256(json.dumps(item).encode()).hexdigest(), EXACT_TEXT)
             row = sa.update(items).filter_by(source_id=source_id, stream=stream, item=stored)
@@ -56,10 +59,17 @@ def _hash_long_items(connection: sa.Connection) -> None:
 
 
 def _complete_shared_settings(connection: sa.Connection) -> None:
-    """Up to release 0.7.0, two settings were left out while they had their defaults."""
+    """Up to release 0.7.0, two settings were left out while they had their defaults.
+
+    Each goes where the service writes it, because the service takes any other text for a change of its settings.
+    """
     settings = sa.table("sardonyx_shared_settings", sa.column("content", sa.Text))
     if (content := connection.scalar(sa.select(settings))) is not None:
         shared = json.loads(content)
-        shared["values"]["broker"]["limits"].setdefault("repair", False)
-        shared["values"]["broker"]["joins"].setdefault("time_zone", None)
+        broker = shared["values"]["broker"]
+        if "repair" not in broker["limits"]:
+            limits = list(broker["limits"].items())
+            limits.insert(list(broker["limits"]).index("query_bytes"), ("repair", False))
+            broker["limits"] = dict(limits)
+        broker["joins"].setdefault("time_zone", None)
         connection.execute(sa.update(settings).values(content=json.dumps(shared)))
