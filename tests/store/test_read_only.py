@@ -7,7 +7,7 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -130,6 +130,36 @@ def test_a_change_of_the_original_is_reported_once(file, caplog):
         sql(file, "DELETE FROM subscription")
         assert len(store) == len(store) == count > 0
     assert caplog.text.count("open the store again") == 1
+
+
+def test_another_working_folder_is_no_change_of_the_original(file, tmp_path, monkeypatch, caplog):
+    monkeypatch.chdir(file.parent)
+    with Store(read_only(file.name)) as store:
+        monkeypatch.chdir(tmp_path)
+        assert len(store) > 0
+    assert "has changed" not in caplog.text
+
+
+@pytest.mark.parametrize("journal_mode", ["delete", "wal"])
+def test_a_commit_just_before_the_copy(file, tmp_path, monkeypatch, journal_mode):
+    """With a rollback journal the reader takes a lock. In WAL mode it cannot while nobody has the file open."""
+    sql(file, "CREATE TABLE customer (name)", f"PRAGMA journal_mode = {journal_mode}")
+    reading = copies.reading
+
+    @contextmanager
+    def reading_beside_an_application(source):
+        with reading(source) as connection:
+            sql(file, "INSERT INTO customer VALUES (zeroblob(100000))")
+            yield connection
+
+    monkeypatch.setattr(copies, "is_writable", lambda _: False)
+    monkeypatch.setattr(copies, "reading", reading_beside_an_application)
+    if journal_mode == "wal":
+        with pytest.raises(SettingsError, match="another process wrote"):
+            copies.write_copy(file, tmp_path / "copy.db")
+    else:
+        copies.write_copy(file, tmp_path / "copy.db")
+        assert sql(tmp_path / "copy.db", "SELECT count(*) FROM customer") == [(1,)]
 
 
 def test_a_current_store_is_read_in_place(tmp_path, temporary):

@@ -38,7 +38,10 @@ def _require_current(name: str, if_missing: str, catalog: Catalog) -> None:
         raise SettingsError(if_missing)
     check_not_newer(catalog)
     if not is_current(catalog):
-        raise SettingsError(f"{name} is of an earlier release, and this process does not upgrade it; {HOW_TO_UPGRADE}")
+        raise SettingsError(
+            f"{name} is of an earlier release, and this process does not upgrade it; with the permission to write to "
+            f"the store, {HOW_TO_UPGRADE}"
+        )
 
 
 def open_served(url: str, schema: str | None = None) -> Store:

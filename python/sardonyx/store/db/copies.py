@@ -11,6 +11,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from sardonyx.errors import SettingsError
+from sardonyx.store.db.failures import code_of
 from sardonyx.system.durable import fsync_path
 
 __all__ = ["is_writable", "needs_to_write", "read_only_uri", "reading", "state_of", "write_copy"]
@@ -26,9 +27,14 @@ def is_writable(source: Path) -> bool:
     return all(os.access(path, os.W_OK) for path in needed)
 
 
-def needs_to_write(error: sqlite3.Error) -> bool:
-    """Whether a read failed because SQLite could not create the index of the WAL, or roll a journal back."""
-    return getattr(error, "sqlite_errorname", "").startswith(("SQLITE_CANTOPEN", "SQLITE_READONLY"))
+def needs_to_write(uri: str) -> bool:
+    """Whether a read fails because SQLite cannot create the index of the WAL, or roll a journal back."""
+    try:
+        with closing(sqlite3.connect(uri, uri=True)) as connection:
+            connection.execute("PRAGMA schema_version")
+    except sqlite3.Error as error:
+        return code_of(error).startswith(("SQLITE_CANTOPEN", "SQLITE_READONLY"))
+    return False
 
 
 def read_only_uri(source: Path) -> str:
@@ -61,16 +67,10 @@ def reading(source: Path) -> Iterator[sqlite3.Connection]:
 def _uri_without_writes(source: Path, stack: ExitStack) -> str:
     """Even for reading, SQLite creates files beside a database in WAL mode; read-only ones would block its owner."""
     logs = [ending for ending in _LOGS if _beside(source, ending).exists()]
-    if not logs:
+    if not logs and _needs_wal_index(source):
         return f"{read_only_uri(source)}&immutable=1"
     uri = f"{read_only_uri(source)}&readonly_shm=1"
-    try:
-        with closing(sqlite3.connect(uri, uri=True)) as connection:
-            connection.execute("PRAGMA schema_version")
-    except sqlite3.Error as error:
-        if not needs_to_write(error):
-            raise
-    else:
+    if not logs or not needs_to_write(uri):
         return uri
     # No connection has the database open, so its files can be copied, and SQLite recovers the copy.
     try:
@@ -85,6 +85,11 @@ def _uri_without_writes(source: Path, stack: ExitStack) -> str:
     return copy.absolute().as_uri()
 
 
+def _needs_wal_index(source: Path) -> bool:
+    """Whether a database is in WAL mode, which SQLite refuses without locks. It creates no file."""
+    return needs_to_write(f"{read_only_uri(source)}&nolock=1")
+
+
 def _beside(source: Path, ending: str) -> Path:
     """SQLite resolves symbolic links, and keeps its files beside their target."""
     return Path(os.path.realpath(source) + ending)
@@ -96,13 +101,15 @@ def write_copy(source: Path, target: Path, adjust: Callable[[sqlite3.Connection]
     `adjust` may change or check the copy. Raises `SettingsError` and `OSError`; the caller then removes `target`.
     """
     target.touch(mode=0o600, exist_ok=False)  # it holds the secrets of endpoints and channels
-    # `reading` takes no lock on a read-only database that nobody has open.
-    is_locked = is_writable(source) or _beside(source, "-shm").exists()
+    # `reading` takes no lock on a read-only database in WAL mode that nobody has open.
+    is_locked = is_writable(source) or _beside(source, "-shm").exists() or not _needs_wal_index(source)
     before = state_of(source)
     with reading(source) as given, closing(sqlite3.connect(target)) as copy:
-        given.backup(copy)
-        if not is_locked and state_of(source) != before:
-            raise SettingsError(f"another process wrote to {source} while it was copied; try again")
+        try:
+            given.backup(copy)
+        finally:  # SQLite may take such a write for damage
+            if not is_locked and state_of(source) != before:
+                raise SettingsError(f"another process wrote to {source} while it was copied; try again")
         copy.execute("PRAGMA journal_mode = DELETE")
         _mark_stopped(copy)
         if adjust is not None:

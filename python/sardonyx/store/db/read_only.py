@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-import sqlite3
 import threading
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
@@ -42,12 +40,7 @@ def needs_copy(url: sa.URL) -> bool:
         check_not_newer(catalog)
         if not is_current(catalog):
             return True
-    try:
-        with closing(sqlite3.connect(copies.read_only_uri(file), uri=True)) as connection:
-            connection.execute("PRAGMA schema_version")
-    except sqlite3.Error as error:
-        return copies.needs_to_write(error)
-    return False
+    return copies.needs_to_write(copies.read_only_uri(file))
 
 
 class ReadOnlyCopy:
@@ -55,7 +48,7 @@ class ReadOnlyCopy:
 
     def __init__(self, url: sa.URL, path: Path) -> None:
         """Copy the store. Raises `SettingsError`."""
-        self._original = _file_of(url)
+        self._original = _file_of(url).absolute()
         self._path = path
         self._state = copies.state_of(self._original)
         self._warned = threading.Lock()
