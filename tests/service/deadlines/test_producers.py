@@ -98,11 +98,17 @@ def test_a_prefilter_without_reports_is_warned_of_until_it_announces_some(has_de
 
 
 @pytest.mark.parametrize(
-    ("reporting", "has_deadlines", "expected"),
-    [([], True, ["oslo"]), (["oslo"], True, ["rome"]), (["oslo", "rome"], True, []), (["oslo"], False, [])],
+    ("reporting", "workers_link_to", "has_deadlines", "expected"),
+    [
+        ([], "rome", True, ["oslo"]),
+        (["oslo"], "rome", True, ["rome"]),
+        (["oslo", "rome"], "rome", True, []),
+        (["oslo"], "rome", False, []),
+        pytest.param(["oslo", "paris"], "paris", True, [], id="rome has left since the service started"),
+    ],
 )
-def test_a_site_that_reports_no_progress_is_warned_of(monkeypatch, reporting, has_deadlines, expected):
-    heartbeat = Heartbeat(0, "") if reporting else None
+def test_a_site_that_reports_no_progress_is_warned_of(monkeypatch, reporting, workers_link_to, has_deadlines, expected):
+    heartbeat = Heartbeat(0, Sites([("oslo", workers_link_to)]).fingerprint) if reporting else None
     report = ProgressReport(0, {MATCHED: LinkEnd("id", {0: 0})}, dict.fromkeys(reporting, 1))
     monkeypatch.setattr(progress, "NOTICE_SECONDS", 0)
     monkeypatch.setattr(progress.clients, "reader", lambda *_: object())

@@ -85,7 +85,7 @@ class SiteReports(Producer):
             self._consumer = consumer = clients.reader(self._connection.cluster.config, self._group)
             self._heartbeats = HeartbeatReader(self._settings, consumer)
             self._state, self._topic_id = StateReader(self._settings, consumer, MATCHED), topic_id
-        if self._heartbeats.latest() is None:  # no worker has ever run
+        if (heartbeat := self._heartbeats.latest()) is None:  # no worker has ever run
             self._note_sites([], [self._settings.site])
             return None
         if (report := ProgressReport.from_bytes(self._state.latest() or b"", MATCHED)) is None:
@@ -95,7 +95,10 @@ class SiteReports(Producer):
         times = {root: min(max(time_us or 0, 0), int(now * 1e6)) for root, time_us in report.completed.items()}
         behind = [root for root, time_us in times.items() if time_us < (now - NOTICE_SECONDS) * 1e6]
         behind = [self._settings.site] if report.time < now - NOTICE_SECONDS else behind
-        self._note_sites(behind, [site for site in self._settings.sites.neighbours if site not in times])
+        sites = self._settings.sites
+        # The service keeps running while the network changes, so its `links` may name a site that has left.
+        expected = sites.neighbours if heartbeat.links == sites.fingerprint else ()
+        self._note_sites(behind, [site for site in expected if site not in times])
         least_us = min(times.values(), default=0)
         return Report(end.offsets, from_microseconds(least_us) if least_us else None, end.topic_id)
 
