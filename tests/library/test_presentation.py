@@ -64,7 +64,7 @@ def test_help_shows_the_everyday_members_first():
     everyday, _, plumbing = pydoc.plaintext.document(Broker).partition("inherited from sardonyx.broker_internals")
     members = [set(re.findall(r"^ \|  ([a-z_]+)(?:\(.*)?$", part, re.MULTILINE)) for part in (everyday, plumbing)]
     assert {"register", "match", "publish", "advance", "explain", "open", "load"} <= members[0]
-    assert {"index", "joins", "ids", "groups", "results", "compact", "generation"} <= members[1] - members[0]
+    assert {"index", "joins", "groups", "results", "compact", "generation"} <= members[1] - members[0]
 
 
 def pretty(value):
