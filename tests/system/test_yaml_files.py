@@ -1,7 +1,7 @@
 """Every reader of settings refuses a repeated key, reads the same encodings, and gives the same advice."""
 
-import re
-
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Fields
@@ -116,10 +116,23 @@ def test_a_repeated_name_in_the_environment_is_refused(monkeypatch):
         BrokerSettings.from_environment()
 
 
-def test_a_prefix_that_json_binds_twice_is_refused(tmp_path):
+@pytest.mark.parametrize("form", ["tuples", "tsv", "tsv with a blank row", "parquet"])
+def test_a_prefix_that_json_binds_twice_refuses_only_its_row(form, tmp_path):
     twice = '{"p": "urn:a", "p": "urn:b"}'
-    (letter,) = Broker().register_many([("s", "/p:a", "xpath", twice)]).refused
-    assert (letter.subscription_id, letter.message) == ("s", "namespaces: the name 'p' occurs twice in one object")
-    (tmp_path / "s.tsv").write_text(f'id\tquery\tnamespaces\n1\t/p:a\t{{"p": "urn:a"}}\n2\t/p:a\t{twice}\n')
-    with pytest.raises(SubscriptionFileError, match=re.escape("s.tsv:3: namespaces: the name 'p' occurs twice")):
-        Broker.open(tmp_path / "s.tsv")
+    rows = [("twice", "/p:a", "xpath", twice), ("good", "/p:a", "xpath", '{"p": "urn:a"}'), ("bad", "/[", "xpath", "")]
+    names = ("id", "query", "language", "namespaces")
+    source = tmp_path / f"s.{form.split()[0]}"
+    if form == "tuples":
+        source = rows
+        places = [None, None]
+    elif form == "parquet":
+        pq.write_table(pa.table(list(zip(*rows, strict=True)), names), source)
+        places = [f"{source}: row 0", f"{source}: row 2"]
+    else:
+        source.write_text("\n".join(map("\t".join, [names, *rows])) + ("\n\t\n" if "blank" in form else "\n"))
+        places = [f"{source}:2", f"{source}:4"]
+    broker = Broker()
+    refused = {letter.subscription_id: letter for letter in broker.register_many(source).refused}
+    assert list(broker) == ["good"]
+    assert "namespaces: the name 'p' occurs twice in one object; put its URIs" in refused["twice"].message
+    assert [refused["twice"].source, refused["bad"].source] == places

@@ -18,7 +18,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.subscriptions.kinds import MAX_COLUMNS, MISSPELLED, SERVICE_FIELDS, SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.switches import is_switch
-from sardonyx.subscriptions.tabular import SubscriptionBatch, from_table
+from sardonyx.subscriptions.tabular import SubscriptionBatch, from_table, refusing
 from sardonyx.system.json_objects import RepeatedNameError, check_names
 
 __all__ = [
@@ -161,22 +161,29 @@ def from_columns(table: pa.Table, path: Path, options: ReadOptions, locate: Call
         rows = from_table(with_plain_languages(table), options.defaults, locate).table
     except InvalidFieldError as error:
         raise SubscriptionFileError(f"{path}: {error.message}") from None
-    _check_prefixes(rows["namespaces"], locate)
     service_fields = [name for name in SERVICE_FIELDS if name in table.column_names] if options.for_service else []
     options.switches.add_table(table.drop_columns(service_fields), rows["subscription_id"])
     for name in service_fields:
         rows = rows.append_column(name, _as_text(table, name, path))
-    return SubscriptionBatch(rows, locate=locate)
+    return refusing(SubscriptionBatch(rows, locate=locate), _repeated_prefixes(rows))
 
 
-def _check_prefixes(namespaces: pa.ChunkedArray, locate: Callable[[int], str]) -> None:
-    """Raise `SubscriptionFileError` for a cell that binds a prefix twice, of which the core would keep the last URI."""
-    for cell in namespaces.unique().drop_null().to_pylist():
+def _repeated_prefixes(rows: pa.Table) -> dict[int, InvalidFieldError]:
+    """The error of each row that binds a prefix twice, of which the core would keep the last URI."""
+    messages = {}
+    for cell in rows["namespaces"].unique().drop_null().to_pylist():
         try:
             check_names(cell)
         except RepeatedNameError as error:
-            place = locate(pc.index(namespaces, cell).as_py())
-            raise SubscriptionFileError(f"{place}: namespaces: {error}; put its URIs in one list") from None
+            messages[cell] = f"namespaces: {error}; put its URIs in one list"
+    if not messages:
+        return {}
+    cells = zip(rows["subscription_id"].to_pylist(), rows["namespaces"].to_pylist(), strict=True)
+    return {
+        row: InvalidFieldError(messages[cell], subscription_id=name)
+        for row, (name, cell) in enumerate(cells)
+        if cell in messages
+    }
 
 
 def _as_text(table: pa.Table, name: str, path: Path) -> Any:
@@ -245,4 +252,5 @@ def from_rows(
             name: pa.array([cells[position] or None for cells in kept], pa.string())
             for name, position in header.positions.items()
         }
-        yield replace(from_columns(pa.table(columns), path, options, places(prefix, lines)), refused=tuple(letters))
+        batch = from_columns(pa.table(columns), path, options, places(prefix, lines))
+        yield replace(batch, refused=(*letters, *batch.refused))

@@ -229,7 +229,7 @@ def _from_fields(
             namespaces = DECODER.decode(namespaces or "null")
         except RepeatedNameError as error:
             name = subscription_id if isinstance(subscription_id, str) else None
-            raise InvalidFieldError(f"namespaces: {error}", subscription_id=name) from None
+            raise InvalidFieldError(f"namespaces: {error}; put its URIs in one list", subscription_id=name) from None
         except (ValueError, RecursionError):
             pass
     if language is None:

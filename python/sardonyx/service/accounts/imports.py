@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import partial
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -16,7 +15,7 @@ from sardonyx.store.subscriptions import OMITTED, OPTIONS
 from sardonyx.subscriptions.cautions import caution
 from sardonyx.subscriptions.columns import as_cell
 from sardonyx.subscriptions.sources import LazyBatches
-from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, rejection
+from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, refusing
 from sardonyx.system.json_objects import DECODER, RepeatedNameError
 
 __all__ = ["with_options"]
@@ -55,7 +54,8 @@ def _about_words(table: pa.Table) -> str | None:
 
 
 def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
-    given, table, locate = batch.table, batch.table.select(FIELDS), batch.locate
+    given = batch.table
+    table = given.select(FIELDS)
     omitted = [(1 << len(OPTIONS)) - 1] * given.num_rows
     errors = {}
     for bit, field in enumerate((*OPTIONS, *STATUS)):
@@ -69,14 +69,10 @@ def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
                 values[row] = _parsed(field.name, cell)
             except ValueError as error:
                 name = given["subscription_id"][row].as_py()
-                errors[row] = rejection(batch, row, InvalidFieldError(str(error), subscription_id=name))
+                errors[row] = InvalidFieldError(str(error), subscription_id=name)
         table = table.append_column(field, pa.array(values, field.type))
     table = table.append_column(OMITTED, pa.array(omitted, OMITTED.type))
-    if errors:
-        rows = pa.array([row for row in range(given.num_rows) if row not in errors], pa.int64())
-        table = table.take(rows)
-        locate = locate and partial(lambda place, row: place(rows[row].as_py()), locate)
-    return SubscriptionBatch(table, (*batch.refused, *errors.values()), locate, batch.warnings)
+    return refusing(SubscriptionBatch(table, batch.refused, batch.locate, batch.warnings), errors)
 
 
 def _parsed(name: str, cell: str) -> str | float | None:
