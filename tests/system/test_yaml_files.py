@@ -97,9 +97,10 @@ def test_a_wrong_file_of_settings(content, message, path):
         ServiceSettings.read(path)
 
 
-def test_a_faulty_line_is_not_quoted(path):
-    path.write_text("site: a\nclusters:\n  a: {sasl.password: @hunter2}\n")
-    with pytest.raises(SettingsError, match="line 3") as raised:
+@pytest.mark.parametrize("password", ["@hunter2", "*hunter2", "!hunter2", "!hunter2!x"])
+def test_a_faulty_line_is_not_quoted(password, path):
+    path.write_text(f"site: a\nclusters:\n  a:\n    sasl.password: {password}\n")
+    with pytest.raises(SettingsError, match=r"(?s)line 4.*Put a value in quotes") as raised:
         SiteSettings.read(path)
     assert "hunter2" not in str(raised.value)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Hashable
 from typing import IO, Any
 
@@ -12,7 +13,9 @@ from sardonyx.errors import SettingsError
 
 __all__ = ["advice", "load", "read_mapping"]
 
-_QUOTING = '\nPut a value in quotes if it has brackets or commas, or begins with @ or *, as in {path: "(//a)[1]"}'
+_QUOTING = '\nPut a value in quotes if it has brackets or commas, or begins with @, * or !, as in {path: "(//a)[1]"}'
+_UNKNOWN_NAME = re.compile(r"found undefined (alias|tag handle)|could not determine a constructor for the tag")
+"""The problems of a value that begins with * or !. PyYAML goes on to quote the value, which may be a password."""
 _TABS = "\nIndent with spaces, not tabs"
 _PASTING = {
     "character '\\t'": _TABS,
@@ -53,7 +56,11 @@ def load(source: str | IO[bytes]) -> Any:
     try:
         return yaml.load(source, _Loader)  # noqa: S506
     except (yaml.YAMLError, RecursionError) as error:
-        raise ValueError(f"{error}{advice(error)}") from None
+        remedy = advice(error)
+        if isinstance(error, yaml.MarkedYAMLError) and (unknown := _UNKNOWN_NAME.match(error.problem or "")):
+            error.problem = unknown[0]
+            remedy = _QUOTING
+        raise ValueError(f"{error}{remedy}") from None
 
 
 def read_mapping(path: str | os.PathLike[str], what: str = "settings") -> dict[str, Any]:
