@@ -230,7 +230,7 @@ def test_paths_use_the_prefixes_of_the_profile(tmp_path):
 
 
 def test_a_record_of_columns_under_the_former_name_is_read_and_then_replaced(spark, tmp_path):
-    directory, former = HadoopPath(spark, str(tmp_path)), StructType().add("n", "int")
+    directory, former = HadoopPath(spark, str(tmp_path)), StructType().add("n", "integer")
     for fields in (StructType().add("n", "long"), StructType()):
         store_fields(directory, StructType())
         (tmp_path / "_SARDONYX_FIELDS").write_text(former.json())

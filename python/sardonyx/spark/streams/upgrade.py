@@ -175,6 +175,7 @@ def _read_any_batch(files: StateFiles, batch_id: int) -> tuple[pa.Table, dict[st
     """The witnesses of a logged batch, and its JSON with the fields that its release lacked."""
     name = f"batch-{batch_id}.arrow"
     content = files.folder.read(name) or b""
+    found: tuple[pa.Table, dict[str, Any]] | None
     if content.startswith(b"ARROW1"):
         try:
             found = _read_unhashed(content)
