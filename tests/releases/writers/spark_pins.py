@@ -68,7 +68,7 @@ def fill(spark: SparkSession, folder: Path, joins_on: str) -> None:
     put_table(folder, orders="/order", beats="/beat")
     for number in (1, 2):
         put(folder, number, BATCHES[number])
-    run(spark, folder, joins_on=joins_on)
+        run(spark, folder, joins_on=joins_on)
     assert not (folder / "checkpoint/offsets/3").exists()
     for file in [folder / "checkpoint/commits/2", *folder.rglob(".*.crc")]:
         file.unlink()

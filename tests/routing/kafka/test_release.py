@@ -130,14 +130,19 @@ def test_workers_continue(restored: Sites) -> None:
 
 @pytest.mark.parametrize(
     ("release", "version"),
-    [("9a070ee", "0.2.0"), pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak), ("be2618e", "0.4.0")],
+    [
+        ("9a070ee", "0.2.0"),
+        pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak),
+        ("be2618e", "0.4.0"),
+        ("30c70b4", "0.7.0"),
+    ],
 )
 def test_aggregating_sites_and_shards_continue(
     cluster: tuple[str, kafka.Line], tmp_path: Path, release: str, version: str
 ) -> None:
     """Documents wait in `documents`, in a link, and in one of two shards; from 0.3.0 on, with their source routes.
 
-    From 0.4.0 on, the topics `interests` also hold reports of progress.
+    From 0.4.0 on, the topics `interests` also hold reports of progress. In 0.7.0, paris has doubtful subscriptions.
     """
     sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", prefix=shards.PREFIXES[version])
     restore(sites, json.loads(lzma.decompress((FIXTURES / release / "shards" / "cluster.json.xz").read_bytes())))
@@ -153,7 +158,8 @@ def test_aggregating_sites_and_shards_continue(
     reports = {}
     for site, subscriptions in shards.SUBSCRIPTIONS.items():
         broker = Broker()
-        broker.register_many(subscriptions)
+        doubtful = shards.DOUBTFUL_IN_PARIS if (site, version) == ("paris", "0.7.0") else []
+        assert not broker.register_many(one for one in subscriptions + doubtful if one.language != "xscl").refused
         reports[site] = broker.publish_many(documents)
     matched = {site: sorted({one.document_id for one in each if one.result is None}) for site, each in reports.items()}
     with sites.running(), running(ShardWorker(london, [0, 1])):
@@ -186,7 +192,9 @@ def test_the_reports_of_progress_of_the_release_are_understood() -> None:
 
 
 @pytest.mark.parametrize("runs_on", ["spark", "service"])
-@pytest.mark.parametrize(("release", "migration"), [("be2618e", "0023"), ("49b9b82", "0028"), ("cc5db0b", "0029")])
+@pytest.mark.parametrize(
+    ("release", "migration"), [("be2618e", "0023"), ("49b9b82", "0028"), ("cc5db0b", "0029"), ("30c70b4", "0031")]
+)
 def test_publishing_continues_from_the_offsets_that_spark_left_in_the_store(
     cluster: tuple[str, kafka.Line], database: str, tmp_path: Path, release: str, migration: str, runs_on: str
 ) -> None:
@@ -230,12 +238,13 @@ def test_spark_continues_with_its_open_joins(restored: Sites) -> None:
 @pytest.mark.soak
 @pytest.mark.spark
 @pytest.mark.timeout(900)
+@pytest.mark.parametrize(("release", "version"), [("65502f1", "0.3.0"), ("30c70b4", "0.7.0")])
 def test_a_site_on_spark_fires_its_deadlines_and_totals_as_the_release(
-    cluster: tuple[str, kafka.Line], tmp_path: Path
+    cluster: tuple[str, kafka.Line], tmp_path: Path, release: str, version: str
 ) -> None:
-    fixture = FIXTURES / "65502f1" / "site"
+    fixture = FIXTURES / release / "site"
     extract(fixture / "run.tar.xz", tmp_path / "run")
-    sites = Sites(tmp_path, cluster[0], site_deadlines.LINKS, make="", prefix=site_deadlines.PREFIX)
+    sites = Sites(tmp_path, cluster[0], site_deadlines.LINKS, make="", prefix=site_deadlines.PREFIXES[version])
     old = json.loads((tmp_path / "run" / "cluster.json").read_text())
     restore(sites, old)
     state = tmp_path / "run" / "checkpoint" / "sardonyx-site.json"

@@ -17,7 +17,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.portability import SPARK
 from tests.releases.archives import extract
-from tests.releases.writers import spark_deadlines, spark_files
+from tests.releases.writers import spark_deadlines, spark_files, spark_pins
 from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, files_with_paths, put
 from tests.spark.spark_support import contents
 
@@ -119,6 +119,23 @@ def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_
     spark_deadlines.relocate(tmp_path, ROOT, tmp_path)
     results = spark_deadlines.resume(spark, tmp_path, spark_deadlines.SCENARIOS[version])
     assert results == json.loads((fixture / "expected.json").read_text())["results"]
+
+
+@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=[STATE_STORE, pytest.mark.soak])])
+def test_a_checkpoint_that_two_releases_have_written_continues(spark, tmp_path, joins_on):
+    """Release 30c70b4 has continued the stream of cc5db0b, whose joins keep their layout beside a new join."""
+    extract(FIXTURES / "30c70b4" / "spark" / f"upgraded-{joins_on}.tar.xz", tmp_path)
+    spark_deadlines.relocate(tmp_path, ROOT, tmp_path)
+    results = spark_deadlines.resume(spark, tmp_path, spark_deadlines.SCENARIOS["0.6.0"], is_upgraded=True)
+    assert results == json.loads((FIXTURES / "cc5db0b" / "spark" / "expected.json").read_text())["results"]
+
+
+@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
+def test_a_stream_with_a_table_of_subscriptions_repeats_no_alarm(spark, tmp_path, joins_on):
+    """Its uncommitted batch keeps the pinned subscriptions. The documents of the last minute are then sent again."""
+    fixture = FIXTURES / "30c70b4" / "pins"
+    extract(fixture / f"{joins_on}.tar.xz", tmp_path)
+    assert spark_pins.resume(spark, tmp_path) == json.loads((fixture / "expected.json").read_text())["results"]
 
 
 @pytest.mark.parametrize("name", ["read", "linked", pytest.param("once", marks=pytest.mark.soak)])
