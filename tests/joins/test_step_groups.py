@@ -1,8 +1,10 @@
 """Chains that differ in the constants of earlier steps share their partial matches, and keep their answers."""
 
+import re
 from datetime import timedelta
 
 import pytest
+import xxhash
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings
 from tests.joins.sharing import SLOTS, assert_sharing_changes_no_answer, rows_of
@@ -127,3 +129,24 @@ def test_the_meaning_of_a_chain_does_not_depend_on_its_group() -> None:
     crowded.register_many(rows)
     alone.register_many(rows[-1:])
     assert crowded.index.join_meaning("9") == alone.index.join_meaning("9") != crowded.index.join_meaning("8")
+
+
+def test_packed_partial_matches_may_list_their_steps_as_release_0_5_did() -> None:
+    query = "/a[p < {}][k->x] JOIN{{x = y, 1 h}} /b[k->y] NOT FOLLOWED BY{{x = z, 1 h}} /c[k->z]"
+    settings = BrokerSettings(joins=JoinSettings(state_bytes=100_000, lateness=timedelta(0)))
+    first, second = Broker(settings), Broker(settings)
+    for broker in (first, second):
+        broker.register_many((str(number), query.format(number), "xscl") for number in range(8))
+        broker.unregister(["0", "1", "2", "3"])  # the first steps of a structure are in no group
+    for key in range(40):
+        for name in "ab":
+            first.publish(f"<{name}><k>{key}</k><p>4</p></{name}>", timestamp=NOW + timedelta(seconds=key))
+    saved = first.joins.save()
+    # A packed cell has the length of its key times 4, then the tag 3 and the digest of a set. The joins 5 to 7 accept
+    # the pairs, and have the steps 1 to 3. A bitmap has the tag 2, its first word and its bits.
+    (cell,) = {found[0] for found in re.finditer(rb"(?s)\x00D\x03.{16}", saved) if saved.count(found[0]) > 2}
+    content = saved[24:].replace(cell, b"\x00D\x02\x00\x00\x0e".ljust(len(cell), b"\x00"))
+    second.joins.restore(saved[:8] + xxhash.xxh3_128_digest(content, seed=8)[::-1] + content)
+    expected = list(first.advance(NOW + timedelta(days=1)))
+    assert list(second.advance(NOW + timedelta(days=1))) == expected
+    assert len(expected) == 3 * 40

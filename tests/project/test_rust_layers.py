@@ -76,3 +76,19 @@ def test_the_subfolders_of_a_join_layer_have_no_cycle(layer):
             used.update(re.findall(rf"(?:crate::{layer}::|(?:super::){{{depth}}})(\w+)", code))
         used &= uses.keys() - {name}
     TopologicalSorter(uses).prepare()  # Raises CycleError, which names the folders.
+
+
+def test_only_the_door_of_joins_names_a_release_or_an_earlier_format():
+    assert LAYERS[JOIN][0] == "upgrade"
+    below = {file: file.read_text() for file in JOIN.rglob("*.rs") if JOIN / "upgrade" not in file.parents}
+    release = re.compile(r"\b\d+\.\d+\.\d+\b|legacy|\b(earlier|older|former|previous) release", re.IGNORECASE)
+    assert {file.name: found[0] for file, text in below.items() if (found := release.search(text))} == {}
+    formats = [kind for text in below.values() for kind in re.findall(r'"(SDX[A-Z]{4})\d"', text)]
+    assert sorted(formats) == ["SDXJOIN", "SDXPLAN", "SDXSEGM"]
+
+
+def test_the_door_of_joins_adds_no_method_to_the_types_below_it():
+    """The layers below could call such a method without an import."""
+    door = "".join(file.read_text() for file in (JOIN / "upgrade").rglob("*.rs"))
+    extended = set(re.findall(r"^impl(?:<.*?>)? (\w+)\S* \{", door, re.MULTILINE))
+    assert set() < extended <= set(re.findall(r"\b(?:struct|enum) (\w+)", door))

@@ -10,7 +10,7 @@
 use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
 use crate::ids::TupleId;
-use crate::plan::compile::steps::StepPlacing;
+use crate::plan::pairs::step_groups::StepPlacing;
 use crate::plan::parts::{EdgeId, OperandId, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::bounds::measure_text;
 use crate::plan::patterns::thresholds::thresholds_of;

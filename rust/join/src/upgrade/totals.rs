@@ -1,11 +1,11 @@
 //! Restores the totals of release 0.6.0 and earlier, and names the possible losses of their totals.
 //!
-//! Release 0.3.0 saved a separate series for each threshold in a block.
-//! Those series are merged into the one series that the thresholds now share. The true measures were not stored, so
-//! each value is marked to count only for exactly the bounds that it was saved for.
+//! Release 0.3.0 saved a separate series for each threshold in a block. Those series are merged into the one series that
+//! the thresholds now share. The true measures were not stored, so each value is marked to count only for exactly the
+//! bounds that it was saved for.
 //!
-//! Release 0.4.0 saved a separate series for each window of a general `HAVING`. These series have the same rows, as far as their
-//! windows and versions reach, so the series with the most rows of a timestamp has all.
+//! Release 0.4.0 saved a separate series for each window of a general `HAVING`. These series have the same rows, as far
+//! as their windows and versions reach, so the series with the most rows of a timestamp has all.
 
 use super::series::PaddedFormat;
 use crate::collections::number_sets::SetPool;

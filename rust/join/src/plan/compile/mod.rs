@@ -4,4 +4,4 @@ pub(super) mod choices;
 pub(crate) mod layouts;
 pub(crate) mod queries;
 mod reflexive;
-pub(crate) mod steps;
+mod steps;

@@ -8,7 +8,7 @@ use super::queries::{
     partial_match_side, quiet_readings, total_readings,
 };
 use crate::plan::identity::stable_names::reading_name;
-use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
+use crate::plan::pairs::step_groups::{ChainOutline, StepGroupId, StepPlace, StepPlacing};
 use crate::plan::parts::{PatternNodeId, QueryId, Reading, SourceKind};
 use crate::plan::patterns::graph_minor::ReducedBlock;
 use crate::plan::patterns::selectivity::selective_slots;
@@ -22,24 +22,6 @@ use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::xscl::ast::{JoinQuery, NodeAt};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// How the earlier steps of a chain get their places in step groups.
-#[derive(Clone, Copy)]
-pub(crate) enum StepPlacing<'p> {
-    /// At these places. Any other step keeps separate partial matches.
-    Fixed(&'p [StepPlace]),
-    /// Beside the steps that have the same structure, when their chains are read in this way.
-    Grouped(&'p dyn ChainOutline),
-}
-
-/// What counts of a chain when its steps are compared with those of other chains.
-pub(crate) trait ChainOutline {
-    /// The paths of a block. Their letters outside string literals count.
-    fn texts<'t>(&self, population: &'t Population, block: &'t ReducedBlock, parts: &PartReferences) -> Vec<&'t str>;
-
-    /// The position by which a node counts. `needed` has the nodes that later steps read.
-    fn position(&self, at: NodeAt, needed: &[NodeAt]) -> NodeAt;
-}
 
 /// Leaves out the conditions that have become tests.
 struct WithoutTests;

@@ -5,8 +5,7 @@
 //! subscriptions are compiled again if their numbers differ. A saved index records the placements too, so that a restart
 //! from an index and a state compiles each subscription once.
 
-use crate::plan::compile::steps::StepPlacing;
-use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
+use crate::plan::pairs::step_groups::{StepGroupId, StepPlace, StepPlacing};
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
 use crate::plan::subscription::{BlockLayout, Choice, RegisterError, Registration, Subscription};

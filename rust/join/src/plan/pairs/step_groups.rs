@@ -11,11 +11,13 @@
 //! be reused, since its new subscriptions are too new to see the stored partial matches.
 
 use crate::plan::parts::{QueryId, SourceKind};
+use crate::plan::patterns::graph_minor::ReducedBlock;
 use crate::plan::population::Population;
-use crate::plan::query::QueryKey;
+use crate::plan::query::{PartReferences, QueryKey};
 use crate::plan::streams::flows::streams_of;
 use crate::plan::subscription::Subscription;
 use sardonyx_index::bytes::{Read, Reader, Writer};
+use sardonyx_query::syntax::xscl::ast::NodeAt;
 use std::sync::Arc;
 
 /// The first steps of a structure keep separate partial matches, so that a few chains never pay for a group.
@@ -58,6 +60,24 @@ impl StepPlace {
         let group = (StepGroupId::from(high) << 64) | StepGroupId::from(low);
         Ok(StepPlace { step, group, number: reader.read_u32()? as StepNumber })
     }
+}
+
+/// How the earlier steps of a chain get their places in step groups.
+#[derive(Clone, Copy)]
+pub(crate) enum StepPlacing<'p> {
+    /// At these places. Any other step keeps separate partial matches.
+    Fixed(&'p [StepPlace]),
+    /// Beside the steps that have the same structure, when their chains are read in this way.
+    Grouped(&'p dyn ChainOutline),
+}
+
+/// What counts of a chain when its steps are compared with those of other chains.
+pub(crate) trait ChainOutline {
+    /// The paths of a block. Their letters outside string literals count.
+    fn texts<'t>(&self, population: &'t Population, block: &'t ReducedBlock, parts: &PartReferences) -> Vec<&'t str>;
+
+    /// The position by which a node counts. `needed` has the nodes that later steps read.
+    fn position(&self, at: NodeAt, needed: &[NodeAt]) -> NodeAt;
 }
 
 impl Population {

@@ -8,8 +8,8 @@
 use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
 use crate::plan::absences::doubts::{DOUBT_FILTER_BIT, doubt_filter};
 use crate::plan::compile::queries::CompiledStep;
-use crate::plan::compile::steps::StepPlacing;
 use crate::plan::identity::meaning::is_spelling_of;
+use crate::plan::pairs::step_groups::StepPlacing;
 use crate::plan::parts::{OperandId, PatternNodeId, QueryId, SourceId, SourceKind};
 use crate::plan::patterns::paths::PathId;
 use crate::plan::population::{FilterSnapshot, Population};
