@@ -31,8 +31,6 @@ for recorded in (EXPECTED[release] for release in ("65502f1", "be2618e", "49b9b8
 SCENARIOS = deadlines.ALL_SCENARIOS
 
 CASES = [(release, name) for release in FORMATS for name in EXPECTED[release]]
-LOSES_NOTES = ("30c70b4", "forms, keyless totals and names")
-"""Two of its joins read the same texts with `sx:mentions`, one on the left and one on the right."""
 
 each_scenario = pytest.mark.parametrize(("release", "name"), CASES)
 
@@ -60,13 +58,7 @@ def test_a_state_continues_with_its_index(release: str, name: str, state: Path) 
     assert answers(broker, after, release) == EXPECTED[release][name]
 
 
-@pytest.mark.parametrize(
-    ("release", "name"),
-    [
-        pytest.param(*case, marks=pytest.mark.xfail(case == LOSES_NOTES, reason="another order loses stored texts"))
-        for case in CASES
-    ],
-)
+@each_scenario
 def test_a_state_continues_when_registered_and_saved_again(release: str, name: str, state: Path) -> None:
     settings, before, after = SCENARIOS[name]
     broker = Broker(settings)

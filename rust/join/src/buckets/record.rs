@@ -8,6 +8,7 @@
 
 use super::plan::PartitionPlan;
 use super::{Map, Set};
+use crate::collections::persistent::IdList;
 use crate::engine::saved::witnesses::{read_text, write_text};
 use crate::extract::witnesses::Binding;
 use crate::plan::identity::stable_names::{StableName, StableNames};
@@ -97,7 +98,9 @@ impl NameTable {
 pub(crate) struct PartNames {
     sources: NameTable,
     pattern_nodes: NameTable,
-    operands: NameTable,
+    operand_names: Map<OperandId, u64>,
+    /// See [`StableNames::stored_operands`].
+    operand_ids: Map<u64, IdList>,
     /// The names of the operands under which partial matches list their steps.
     step_lists: Set<u64>,
 }
@@ -107,11 +110,17 @@ impl PartNames {
         let step_lists = parts.operands.iter().filter(|(_, operand)| {
             operand.reading == Reading::Members(0) && parts.pattern_nodes[operand.pattern_node].absolute_path.is_none()
         });
+        let mut operand_ids: Map<u64, IdList> = Map::default();
+        names
+            .stored_operands()
+            .into_iter()
+            .for_each(|(name, id)| operand_ids.entry(short_name(name)).or_default().push(id));
         PartNames {
             step_lists: step_lists.map(|(id, _)| short_name(names.operand(id))).collect(),
             sources: NameTable::new(parts.sources.iter().map(|(id, _)| (id, names.source(id)))),
             pattern_nodes: NameTable::new(parts.pattern_nodes.iter().map(|(id, _)| (id, names.pattern_node(id)))),
-            operands: NameTable::new(parts.operands.iter().map(|(id, _)| (id, names.operand(id)))),
+            operand_names: parts.operands.iter().map(|(id, _)| (id, short_name(names.stored_operand(id)))).collect(),
+            operand_ids,
         }
     }
 
@@ -129,11 +138,11 @@ impl PartNames {
     }
 
     pub(super) fn operand(&self, id: OperandId) -> u64 {
-        self.operands.names[&id]
+        self.operand_names[&id]
     }
 
     pub(super) fn operand_named(&self, name: u64) -> Option<OperandId> {
-        self.operands.ids.get(&name).copied()
+        self.operand_ids.get(&name)?.first().copied()
     }
 
     /// Like [`tuple_hash`], but tells apart the partial matches that list different steps.
@@ -308,7 +317,7 @@ pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State,
         writer.write_u32(binding.node);
     }
     for cell in &tuple.cells {
-        writer.write_u64(names.operands.names[&cell.operand]);
+        writer.write_u64(names.operand(cell.operand));
         writer.write_u32(cell.binding);
         writer.block(state.values.key(cell.value));
     }
@@ -385,8 +394,10 @@ pub(crate) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
             if let Some((.., late_sets)) = stored_roots.get_mut(binding as usize) {
                 late_sets.extend(key.as_chunks().0.iter().copied().map(u64::from_le_bytes));
             }
-        } else if let Some(&operand) = names.operands.ids.get(&name) {
-            cells.push(TupleCell { operand, binding, value: state.values.acquire_key(key), posting: NOT_POSTED });
+        } else {
+            for operand in names.operand_ids.get(&name).into_iter().flatten().copied() {
+                cells.push(TupleCell { operand, binding, value: state.values.acquire_key(key), posting: NOT_POSTED });
+            }
         }
     }
     let roots = stored_roots.into_iter().map(|((time, stream, id), root, text, late_sets)| {

@@ -50,6 +50,8 @@ const PATH_COST: u64 = 10;
 const COPIED_BYTES_PER_UNIT: usize = 8;
 /// With at most this many targets, walking a simple path again is cheaper than caching its nodes.
 const FEW_PATTERN_NODES: usize = 16;
+/// Stands for the key of a call of `sx:mentions` that has none, at a node that other operands need.
+const NO_KEY: Range<usize> = usize::MAX..usize::MAX;
 
 /// Extracts the witnesses of a document. `schedule` searches the targets, and chooses their order and allowances. A
 /// filter that exceeds `filter_budget` still makes its pattern node a target. With `texts`, roots are serialised.
@@ -282,8 +284,8 @@ impl<'s> DocumentSearch<'s> {
     fn find(&mut self, at: usize) -> Option<()> {
         self.charge(PATH_COST)?;
         let (population, document, symbols) = (self.population, self.document, self.symbols);
-        let SearchTarget { pattern_node, parent, is_certain, .. } = self.buffers.targets[at];
-        let pattern_node = &population.parts().pattern_nodes[pattern_node];
+        let SearchTarget { pattern_node: id, parent, is_certain, .. } = self.buffers.targets[at];
+        let pattern_node = &population.parts().pattern_nodes[id];
         let path =
             (!(is_certain && pattern_node.is_document_element)).then(|| population.paths().get(pattern_node.key.path));
         let searched =
@@ -302,11 +304,8 @@ impl<'s> DocumentSearch<'s> {
             Reading::Verbatim(expression) => &*population.paths().get(expression).text == ".",
         };
         let values = pattern_node.operands.len();
-        let mention = pattern_node.operands.iter().find_map(|id| match population.parts().operands[*id].reading {
-            Reading::Mention(paths) => Some((population.parts().operands[*id].pattern_node, paths)),
-            _ => None,
-        });
-        let counts_texts = has_many_targets || mention.is_some();
+        let mentions: SmallVec<[MentionPaths; 1]> = population.parts().mentions_at(pattern_node).collect();
+        let counts_texts = has_many_targets || !mentions.is_empty();
         let text_values = if counts_texts { pattern_node.operands.iter().filter(reads_text).count() } else { values };
         let mut known = AncestorMeasures::default();
         let above = parent.map_or(0..1, |parent| self.buffers.targets[parent].nodes());
@@ -317,7 +316,7 @@ impl<'s> DocumentSearch<'s> {
             } else {
                 self.buffers.selected.push(document.root_element());
             }
-            let keys = mention.map_or(Some(Vec::new()), |(id, paths)| self.select_for_each_key(id, paths))?;
+            let keys = if mentions.is_empty() { Vec::new() } else { self.select_for_each_key(id, &mentions)? };
             let mut tests = tested.map_or_else(Vec::new, |path| self.measure_tests(pattern_node, path));
             let above = || ancestor_measures(population, self.buffers, parent, from);
             let mut optional = self.tests.measures_of_optional_tests(pattern_node, &self.buffers.selected, above);
@@ -351,13 +350,17 @@ impl<'s> DocumentSearch<'s> {
                 }
                 let measures = optional.iter_mut().map(|measures| measures[at].take().unwrap_or(Measure::NONE));
                 self.buffers.measures.extend(measures);
+                let mut next_key = at * mentions.len();
                 for operand in &pattern_node.operands {
                     let value = match population.parts().operands[*operand].reading {
                         Reading::Verbatim(expression) if is_copy => self.cached_verbatim_value(expression, node)?,
                         Reading::Verbatim(expression) => {
                             self.verbatim_value(population.paths().get(expression), node)?
                         }
-                        Reading::Mention(_) => keys[at].clone(),
+                        Reading::Mention(_) => {
+                            next_key += 1;
+                            keys[next_key - 1].clone()
+                        }
                         _ => continue,
                     };
                     self.buffers.verbatim_values.push(value);
@@ -380,22 +383,34 @@ impl<'s> DocumentSearch<'s> {
         Some(())
     }
 
-    /// Repeats each node in the buffer `selected` for each of its keys. Returns the range of each key in
-    /// `SearchBuffers::verbatim_text`.
+    /// Repeats each node in the buffer `selected` for each of its keys. Returns, for each repetition and each of the
+    /// `mentions`, the range of a key in `SearchBuffers::verbatim_text`.
     #[inline(never)]
-    fn select_for_each_key(&mut self, pattern_node: PatternNodeId, paths: MentionPaths) -> Option<Vec<Range<usize>>> {
-        let (document, symbols, mut ranges) = (self.document, self.symbols, Vec::new());
+    fn select_for_each_key(&mut self, id: PatternNodeId, mentions: &[MentionPaths]) -> Option<Vec<Range<usize>>> {
+        let (document, symbols, parts) = (self.document, self.symbols, self.population.parts());
+        let operands = parts.pattern_nodes[id].operands.iter();
+        let value_count = operands.filter(|id| parts.operands[**id].reading.measure_number().is_none()).count();
+        let mut ranges = Vec::new();
         for node in self.buffers.selected.split_off(0) {
-            let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
-            let read = mention_keys(self.population.paths(), paths, evaluator, node, &mut self.remaining);
-            let MentionKeys { keys, has_unfindable_name } = read.or_else(|| self.charge(u64::MAX).and(None))?;
-            if has_unfindable_name && !self.unfindable_names.contains(&pattern_node) {
-                self.unfindable_names.push(pattern_node);
-            }
-            for key in keys {
+            let mut columns = SmallVec::<[Vec<Range<usize>>; 1]>::new();
+            for paths in mentions {
+                let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
+                let read = mention_keys(self.population.paths(), *paths, evaluator, node, &mut self.remaining);
+                let MentionKeys { keys, has_unfindable_name } = read.or_else(|| self.charge(u64::MAX).and(None))?;
+                if has_unfindable_name && !self.unfindable_names.contains(&id) {
+                    self.unfindable_names.push(id);
+                }
                 let text = &mut self.buffers.verbatim_text;
-                ranges.push(text.len()..text.len() + key.len());
-                text.push_str(&key);
+                let append = |key: &String| {
+                    text.push_str(key);
+                    text.len() - key.len()..text.len()
+                };
+                columns.push(keys.iter().map(append).collect());
+            }
+            // A `WHERE` needs the node even if it has no key.
+            let count = columns.iter().map(Vec::len).fold(usize::from(value_count > mentions.len()), usize::max);
+            for row in 0..count {
+                ranges.extend(columns.iter().map(|keys| keys.get(row).or(keys.last()).cloned().unwrap_or(NO_KEY)));
                 self.buffers.selected.push(node);
             }
         }
@@ -586,6 +601,9 @@ impl<'s> DocumentSearch<'s> {
                         Reading::Verbatim(_) | Reading::Mention(_) => {
                             let verbatim_values = &self.buffers.verbatim_values[found.verbatim_values.clone()];
                             let range = &verbatim_values[at * (verbatim_values.len() / nodes.len()) + verbatim_index];
+                            if *range == NO_KEY {
+                                continue;
+                            }
                             ValueText::copy_of(&self.buffers.verbatim_text[range.clone()])
                         }
                     };

@@ -225,6 +225,17 @@ pub struct Operand {
     ref_count: u32,
 }
 
+impl Parts {
+    /// The calls of `sx:mentions` that read a pattern node, in the order of its operands.
+    #[inline]
+    pub(crate) fn mentions_at(&self, node: &PatternNode) -> impl Iterator<Item = MentionPaths> {
+        node.operands.iter().filter_map(|id| match self.operands[*id].reading {
+            Reading::Mention(paths) => Some(paths),
+            _ => None,
+        })
+    }
+}
+
 impl Operand {
     pub(crate) fn is_mention(&self) -> bool {
         matches!(self.reading, Reading::Mention(_))

@@ -9,6 +9,7 @@ use super::state::{
 };
 use super::texts::TextReader;
 use crate::collections::number_sets::NumberSet;
+use crate::collections::persistent::IdList;
 use crate::engine::Engine;
 use crate::extract::witnesses::Binding;
 use crate::ids::TupleId;
@@ -135,6 +136,12 @@ fn ids_of(saved: &[StableName], current: impl Iterator<Item = (StableName, u32)>
     saved.iter().map(|name| by_name.get(name).copied()).collect()
 }
 
+fn operands_of(saved: &[StableName], names: &mut StableNames<'_>) -> Vec<IdList> {
+    let mut by_name: HashMap<StableName, IdList, FixedState> = HashMap::default();
+    names.stored_operands().into_iter().for_each(|(name, id)| by_name.entry(name).or_default().push(id));
+    saved.iter().map(|name| by_name.get(name).cloned().unwrap_or_default()).collect()
+}
+
 fn translate(table: &[Option<u32>], number: u32) -> Read<Option<u32>> {
     table.get(number as usize).copied().ok_or(Malformed("a number leads nowhere"))
 }
@@ -146,7 +153,8 @@ pub(crate) struct Restoration<'b> {
     tables: SavedTables<'b>,
     sources: Vec<Option<u32>>,
     pattern_nodes: Vec<Option<u32>>,
-    operands: Vec<Option<u32>>,
+    /// One saved operand can stand for several (`StableNames::stored_operands`).
+    operands: Vec<IdList>,
     document_ids: Vec<Option<u32>>,
     tuples: Vec<Option<TupleId>>,
     /// These clones keep the sets in the pool until their users have been read.
@@ -183,7 +191,7 @@ impl<'b> Restoration<'b> {
                 &tables.pattern_nodes,
                 parts.pattern_nodes.iter().map(|(id, _)| (names.pattern_node(id), id)),
             ),
-            operands: ids_of(&tables.operands, parts.operands.iter().map(|(id, _)| (names.operand(id), id))),
+            operands: operands_of(&tables.operands, &mut names),
             document_ids: vec![None; tables.documents.len()],
             tables,
             tuples: Vec::new(),
@@ -197,7 +205,7 @@ impl<'b> Restoration<'b> {
         self.sources.contains(&None)
     }
 
-    /// Passes each tuple of a known source to `store`, with its expiry. That returns the id by which sections find it.
+    /// Passes each tuple of a known source to `store`, with its expiry. `store` returns the id by which sections find it.
     pub(crate) fn read_tuples(
         &mut self,
         state: &mut State,
@@ -237,9 +245,8 @@ impl<'b> Restoration<'b> {
             for _ in 0..reader.length()? {
                 let (operand, binding, value) = (reader.read_u32()?, reader.read_u32()?, reader.read_u32()?);
                 let key = self.tables.values.get(value as usize).ok_or(Malformed("a number leads nowhere"))?;
-                if let Some(operand) = translate(&self.operands, operand)?
-                    && source.is_some()
-                {
+                let operands = self.operands.get(operand as usize).ok_or(Malformed("a number leads nowhere"))?;
+                for operand in operands.iter().copied().filter(|_| source.is_some()) {
                     cells.push(TupleCell {
                         operand,
                         binding,
@@ -278,12 +285,12 @@ impl<'b> Restoration<'b> {
                 IdKind::Tuple => &self.tuples,
                 IdKind::Source => &self.sources,
                 IdKind::PatternNode => &self.pattern_nodes,
-                IdKind::Operand => &self.operands,
+                IdKind::Operand => return self.operands.get(number as usize)?.first().copied(),
             };
             *table.get(number as usize)?
         };
         match tag {
-            WATCHES => engine.absence_operator().read_watches(population, section, number)?,
+            WATCHES => engine.absence_operator().read_watches(population, section, number, &self.operands)?,
             SINCE => {
                 while !section.is_empty() {
                     if let (Some(tuple), since) = (number(IdKind::Tuple, section.read_u32()?), section.read_u64()?) {

@@ -197,7 +197,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     list(&mut out, stable_names);
     let stable_names = pattern_nodes.order.iter().map(|id| names.pattern_node(*id)).collect();
     list(&mut out, stable_names);
-    let stable_names = operands.order.iter().map(|id| names.operand(*id)).collect();
+    let stable_names = operands.order.iter().map(|id| names.stored_operand(*id)).collect();
     list(&mut out, stable_names);
     out.length(documents.order.len());
     for id in &documents.order {

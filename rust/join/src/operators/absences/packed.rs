@@ -47,6 +47,13 @@ pub(super) struct FlatCell<'f> {
     key: &'f [u8],
 }
 
+impl<'f> FlatCell<'f> {
+    /// The same value under another operand.
+    pub(super) fn under(&self, operand: u32) -> FlatCell<'f> {
+        FlatCell { operand, ..*self }
+    }
+}
+
 /// A self-contained tuple, which refers to no document or value in the state.
 pub(super) struct FlatTuple<'f> {
     pub(super) source: SourceId,

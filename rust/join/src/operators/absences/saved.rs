@@ -5,8 +5,9 @@
 //! reading. Watches whose source or stream set is gone are dropped.
 
 use super::AbsenceOperator;
-use super::packed::FlatTuple;
+use super::packed::{FlatCell, FlatTuple};
 use super::watches::{Partner, Watch, Watches};
+use crate::collections::persistent::IdList;
 use crate::plan::absences::shapes::Awaited;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::streams_of;
@@ -43,17 +44,24 @@ fn renumbered(mut flat: FlatTuple<'_>, mut translate: impl FnMut(IdKind, u32) ->
 
 impl AbsenceOperator<'_> {
     /// Decodes [`Watches::write`]. `translate` maps a saved id to the current id, or to `None` if the item is gone.
+    /// `operands` has all current ids for each saved operand, of which `translate` gives the first.
     pub(crate) fn read_watches(
         &mut self,
         population: &Population,
         reader: &mut Reader<'_>,
         translate: impl Fn(IdKind, u32) -> Option<u32>,
+        operands: &[IdList],
     ) -> Read<()> {
         let mut sets = BTreeMap::new();
         while !reader.is_empty() {
             let left = reader.option(Reader::read_u32)?.and_then(|left| translate(IdKind::Tuple, left));
-            let packed =
-                reader.option(|reader| FlatTuple::read(reader.block()?))?.and_then(|flat| renumbered(flat, &translate));
+            let packed = reader.option(|reader| FlatTuple::read(reader.block()?))?.and_then(|flat| {
+                let further = |cell: &FlatCell<'_>| operands.get(cell.operand as usize).into_iter().flatten().skip(1);
+                let copies = flat.cells.iter().flat_map(|cell| further(cell).map(|id| cell.under(*id)));
+                let (copies, mut flat) = (Vec::from_iter(copies), renumbered(flat, &translate)?);
+                flat.cells.extend(copies);
+                Some(flat)
+            });
             let (source, kind) = (translate(IdKind::Source, reader.read_u32()?), reader.take(1)?[0]);
             let (waited, kind) = (if kind & WAITED == 0 { None } else { Some(reader.read_i64()?) }, kind & !WAITED);
             let (is_next, delay) = if kind == DELAYED { (false, Some(reader.read_i64()?)) } else { (kind != 0, None) };

@@ -40,7 +40,7 @@ pub(crate) fn reading_name(paths: &Paths, reading: Reading) -> String {
         Reading::Text(normal) => format!("{normal:?}"),
         Reading::Measure(number) | Reading::Members(number) | Reading::Test(number) => format!("measure {number}"),
         Reading::Verbatim(expression) => format!("whole {}", paths.full_text(expression)),
-        // The path of its pattern node contains the arguments.
+        // See `StableNames::stored_operand`.
         Reading::Mention(_) => "mention".to_owned(),
     }
 }
@@ -96,6 +96,34 @@ impl<'p> StableNames<'p> {
         let operand = &self.population.parts().operands[id];
         let pattern_node = self.pattern_node(operand.pattern_node);
         digest([&pattern_node[..], reading_name(self.population.paths(), operand.reading).as_bytes()])
+    }
+
+    /// The name under which the values of an operand are stored. The calls of `sx:mentions` at one pattern node have one
+    /// stable name, so if there are several, this name includes the arguments.
+    pub(crate) fn stored_operand(&mut self, id: OperandId) -> StableName {
+        let parts = self.population.parts();
+        let is_ambiguous = parts.mentions_at(&parts.pattern_nodes[parts.operands[id].pattern_node]).count() > 1;
+        self.mention(id).filter(|_| is_ambiguous).unwrap_or_else(|| self.operand(id))
+    }
+
+    /// Returns each name under which values may be stored, with an operand that gets them. The values under the common
+    /// name of several calls go to all of them: the calls that came later are too new to see those values.
+    pub(crate) fn stored_operands(&mut self) -> Vec<(StableName, OperandId)> {
+        let mut named = Vec::new();
+        for (id, _) in self.population.parts().operands.iter() {
+            named.extend([self.operand(id)].into_iter().chain(self.mention(id)).map(|name| (name, id)));
+        }
+        named
+    }
+
+    /// The name of a call of `sx:mentions` with its arguments, or `None` for another operand.
+    fn mention(&mut self, id: OperandId) -> Option<StableName> {
+        let Reading::Mention(call) = self.population.parts().operands[id].reading else { return None };
+        let paths = [Some(call.path), call.structured, call.references];
+        let [path, structured, references] =
+            paths.map(|path| path.map(|path| self.population.paths().full_text(path)).unwrap_or_default());
+        let role = [u8::from(call.is_left), u8::from(call.has_texts)];
+        Some(digest([&self.operand(id)[..], &role, path.as_bytes(), structured.as_bytes(), references.as_bytes()]))
     }
 
     pub(crate) fn edge(&mut self, id: EdgeId) -> StableName {

@@ -36,7 +36,16 @@ impl State {
         bindings: Vec<Binding>,
         mut cells: Vec<TupleCell>,
     ) -> Tuple {
-        cells.sort_unstable_by_key(|cell| (cell.operand, cell.value, cell.binding));
+        let order = |cell: &TupleCell| (cell.operand, cell.value, cell.binding);
+        cells.sort_unstable_by_key(order);
+        // Several stored operands can stand for the same current operands.
+        cells.dedup_by(|cell, kept| {
+            let is_repeated = order(cell) == order(kept);
+            if is_repeated {
+                self.values.release(cell.value);
+            }
+            is_repeated
+        });
         self.last_serial += 1;
         Tuple {
             source,
