@@ -6,23 +6,30 @@ import hashlib
 import itertools
 import json
 import os
+import pickle
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pyarrow.parquet as pq
 import pytest
 
 pytest.importorskip("pyspark")
+from pyspark import cloudpickle
+
 from sardonyx import Broker, JoinSettings, _core
 from sardonyx.errors import GenerationError, JoinStateError
-from sardonyx.generations import clean, pinned, pinned_arrival, pinned_batches, publish_generation
+from sardonyx.generations import clean, pin, pinned, pinned_arrival, pinned_batches, publish_generation
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark import match_each_batch
 from sardonyx.spark.joins.buckets.batches import BatchLog
 from sardonyx.spark.joins.rows import joined_rows
 from sardonyx.spark.joins.state import DurableJoins, load_index
-from sardonyx.spark.joins.state_files import StateFiles
+from sardonyx.spark.joins.state_files import WITNESSES, StateFiles
 from sardonyx.spark.joins.timing import Timing
+from sardonyx.spark.sinks.kafka import checkpoint_id
+from sardonyx.spark.sources.skipped.own_readers import OwnReaders
+from sardonyx.spark.streams import each_batch
 from sardonyx.spark.streams import upgrade as door
 from sardonyx.spark.streams.checkpoint import FORMAT, RECORD, Checkpoint
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
@@ -241,3 +248,86 @@ def test_a_batch_that_an_earlier_release_logs_after_the_upgrade_is_refused(tmp_p
     (home / "sardonyx-joins").write("batch-3.arrow", former)
     with pytest.raises(JoinStateError, match=r"batch-3\.arrow: another release has written it"):
         StateFiles(home).read_batch(3)
+
+
+def test_the_next_start_converts_what_a_process_that_was_still_running_has_logged(tmp_path):
+    home = restored("9a070ee/driver/run.tar.xz", tmp_path)
+    joins = home / "sardonyx-joins"
+    former = joins.read("batch-3.arrow")
+    upgrade(home)
+    expected = files_below(home)
+    joins.write("batch-3.arrow", former)
+    upgrade(home)
+    assert files_below(home) == expected
+
+
+@pytest.mark.parametrize("name", ["sardonyx-pins/1.json", "sardonyx-joins/batch-1.arrow", "sardonyx-joins/state-0.bin"])
+def test_a_fault_before_the_newest_state_does_not_stop_the_upgrade(tmp_path, name):
+    upgrade(whole := restored("3cc8c1a/spark", tmp_path / "whole"))
+    home = restored("3cc8c1a/spark", tmp_path / "damaged")
+    (home.path / name).unlink()
+    if "joins" in name:
+        (home.path / name).write_bytes(b"damaged")
+    upgrade(home)
+    files = StateFiles(home)
+    assert (files.states(), files.batches()) == ([0, 2], [2, 3])
+    assert [files.read_batch(number) for number in (2, 3)] == [StateFiles(whole).read_batch(n) for n in (2, 3)]
+
+
+def test_batches_that_an_interrupted_cleaning_has_left_are_deleted(tmp_path):
+    home = restored("3cc8c1a/spark", tmp_path)
+    joins = home / "sardonyx-joins"
+    joins.delete("batch-0.arrow")
+    upgrade(home)
+    assert StateFiles(home).batches() == [2, 3]
+
+
+@pytest.mark.parametrize("is_pinned_again", [False, True])
+def test_the_last_batch_takes_the_current_generation_if_its_pin_was_deleted(tmp_path, is_pinned_again):
+    home = restored("3cc8c1a/spark", tmp_path)
+    (home / "sardonyx-pins").delete("3.json")
+    (home / "commits").write("3", b"v1")
+    with pytest.raises(JoinStateError, match="the pin of batch 3 is missing"):
+        upgrade(home)
+    (home / "commits").delete("3")
+    publish_generation(Broker(), home / "sardonyx-index")
+    if is_pinned_again:
+        pin(home / "sardonyx-index", home, 3)
+    upgrade(home)
+    joins = DurableJoins(home / "sardonyx-index", home, JoinSettings(), LIMITS)
+    generation = pin(home / "sardonyx-index", home, 3)
+    joins.join(3, generation, 0, WITNESSES.empty_table())
+    assert StateFiles(home).read_batch(3).content_hash == generation.content_hash
+
+
+def test_buckets_need_neither_the_plan_nor_the_index_of_an_old_batch(tmp_path):
+    home = restored("9a070ee/buckets/run.tar.xz", tmp_path)
+    records, log = home / "sardonyx-buckets", BatchLog(home, {}, allow_state_loss=False)
+    (home / "sardonyx-index").write("damaged.sdx", b"damaged")
+    pins = home / "sardonyx-pins"
+    pins.write_json("1.json", pins.read_json("1.json") | {"file": "damaged.sdx"})
+    records.write_json("batch-0.json", log.read(0) | {"plan": "plan-deleted.bin"})
+    upgrade(home)
+    assert home.read_json(RECORD)["format"] == FORMAT
+    assert log.read(0)["plan"] == "plan-deleted.bin"
+
+
+def test_a_checkpoint_that_only_a_kafka_writer_has_named_is_new(tmp_path):
+    checkpoint_id(tmp_path / "state")
+    (tmp_path / "s.txt").write_text("/a")
+    each = match_each_batch(tmp_path / "s.txt", tmp_path / "state", print)
+    assert "created_ms" in each.checkpoint.folder.read_json(RECORD)
+
+
+def test_the_server_of_spark_connect_upgrades_a_checkpoint_that_the_client_cannot_see(tmp_path, monkeypatch):
+    monkeypatch.setattr(each_batch, "uses_connect", lambda: True)
+    monkeypatch.setattr(OwnReaders, "check", lambda *_, **__: None)
+    (tmp_path / "s.txt").write_text("/a")
+    columns = {"payload": "payload", "document_id": "id"}
+    each = match_each_batch(tmp_path / "s.txt", tmp_path / "checkpoint", print, write_joined=print, **columns)
+    on_server = pickle.loads(cloudpickle.dumps(each))
+    shutil.rmtree(tmp_path / "checkpoint")
+    home = restored("3cc8c1a/spark", tmp_path)
+    on_server._enter(SimpleNamespace(sparkSession=None), 3)
+    assert home.read_json(RECORD)["stream_id"] == home.read_json("sardonyx-run.json")["run"]
+    assert StateFiles(home).read_batch(3).placements

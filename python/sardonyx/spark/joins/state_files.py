@@ -124,9 +124,8 @@ class StateFiles:
             return None
         witnesses, about = found
         if about.get("numbering") != NUMBERING:
-            raise self.unusable(
-                "another release has written it, and it has not been upgraded", f"batch-{batch_id}.arrow"
-            )
+            reason = "another release has written it. If its process still runs, stop it and start this stream again"
+            raise self.unusable(reason, f"batch-{batch_id}.arrow")
         self._placements_of[batch_id] = about["placements"]
         placements = self._read_placements(about["placements"])
         outage = None if about["outage"] is None else InputOutage(*about["outage"])

@@ -101,8 +101,9 @@ class Checkpoint:
 
     def mark_new(self) -> None:
         """Record when an unused checkpoint was created: it cannot have lost the pins of a query that starts later."""
-        if not self._recorded() and not pinned_batches(self.folder):
-            self._record({"created_ms": time.time_ns() // 10**6})
+        recorded = self._recorded()
+        if recorded.keys() <= {"stream_id"} and not pinned_batches(self.folder):  # a `KafkaWriter` may have named it
+            self._record(recorded | {"created_ms": time.time_ns() // 10**6})
 
     def record_written(self, batch_id: int, documents: int | None) -> None:
         """Record that the results of so many documents are in the sink; `None` before they are replaced."""

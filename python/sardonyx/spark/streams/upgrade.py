@@ -22,6 +22,7 @@ import logging
 import os
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -71,6 +72,9 @@ def upgrade(home: Folder, generations: Folder, limits: Limits, *, marks_new: boo
     release, and `JoinStateError` if files of the joins are damaged or missing.
     """
     found = check_format(home)
+    if found and _ends_with_former_batch(home):
+        found = 0
+        home.write_json(RECORD, _record(home) | {"format": found})
     if found == FORMAT or not (marks_new or any(name.startswith("sardonyx-") for name in home.names())):
         return
     for number in range(found + 1, FORMAT + 1):
@@ -95,6 +99,22 @@ def _record(home: Folder) -> dict[str, Any]:
         return home.read_json(RECORD) or {}
     except ValueError as error:
         raise GenerationError(f"{home / RECORD} is damaged: restore it from a copy of the checkpoint") from error
+
+
+def _has_joins_on(home: Folder) -> bool:
+    """False for a stream that has turned its joins off, or runs them on the executors. It reads no log of joins."""
+    return _record(home).get("joins_from", 0) is not None
+
+
+def _ends_with_former_batch(home: Folder) -> bool:
+    """Whether a process of release 0.7.0 or earlier was still running during the upgrade, and has logged a batch."""
+    files = StateFiles(home)
+    if not _has_joins_on(home) or not (batches := files.batches()):
+        return False
+    try:
+        return bool(_read_any_batch(files, batches[-1])[1]["numbering"] < NUMBERING)
+    except JoinStateError:  # it is reported if a replay needs it
+        return False
 
 
 def _complete_record(stored: _Stored) -> None:
@@ -128,32 +148,53 @@ def _renew_registration(stored: _Stored) -> None:
 
 
 def _upgrade_join_log(stored: _Stored) -> None:
-    """A stream that has turned its joins off no longer reads their log, so a fault there must not stop it."""
+    """Convert the log of the driver's joins. Only a fault in a file that the stream's next start reads stops it."""
+    files = StateFiles(stored.home)
+    states, batches = files.states(), files.batches()
+    spare = [batch_id for batch_id in batches if states and batch_id < states[-1]]
+    needed = batches[len(spare) :]
     try:
-        _place_logged_batches(stored)
-    except JoinStateError:
-        if _record(stored.home).get("joins_from", 0) is not None:
+        obsolete = [needed.pop()] if needed and _is_unpinned(stored, files, needed[-1]) else []
+        _place_logged_batches(stored, files, needed)
+    except (JoinStateError, GenerationError):
+        if _has_joins_on(stored.home):
             raise
+        return
+    # The batches before the newest state serve only after a power cut. An interrupted cleaning leaves them stateless.
+    if spare and spare[0] in states:
+        with suppress(JoinStateError, GenerationError):
+            _place_logged_batches(stored, files, spare)
+            spare = []
+    for batch_id in reversed(spare + obsolete):
+        files.folder.delete(f"batch-{batch_id}.arrow")
 
 
-def _place_logged_batches(stored: _Stored) -> None:
-    """Give each batch of the driver's joins its placements, and number its witnesses by them.
+def _is_unpinned(stored: _Stored, files: StateFiles, batch_id: int) -> bool:
+    """Whether the pin of an uncommitted batch was deleted, so that it is repeated with another generation."""
+    if SparkLogs(stored.home).last_committed() >= batch_id:
+        return False
+    if (generation := pinned(stored.home, stored.home, batch_id)) is None:
+        return max(pinned_batches(stored.home), default=-1) == batch_id - 1
+    return bool(generation.content_hash != _read_any_batch(files, batch_id)[1]["content_hash"])
+
+
+def _place_logged_batches(stored: _Stored, files: StateFiles, batches: Sequence[int]) -> None:
+    """Give consecutive batches their placements, and number their witnesses by them.
 
     Until 0.7.0, a batch named only a `numbering`: how its release placed new joins. It is 1 up to 0.2.0, 2 for 0.3.0,
     3 up to 0.5.0, 4 for 0.6.0, and 5 for 0.7.0. The other joins have the placements of the state before the batch.
     """
-    files = StateFiles(stored.home)
     state: bytes | None = None
     since_state: list[tuple[int, Generation]] = []
     """The batches between `state` and the next batch. They have one generation, and so the same placements."""
     index: _core.Index | None = None
     """That generation with those placements, once a batch has needed it."""
-    for batch_id in files.batches():
+    for batch_id in batches:
         witnesses, about = _read_any_batch(files, batch_id)
         if (generation := stored.generation(batch_id, about["content_hash"])) is None:
             raise files.unusable(
-                f"it cannot be upgraded, because the pin of batch {batch_id} is missing, or its index is. If you have "
-                "deleted that pin to repeat the last batch with other subscriptions, delete this file too",
+                f"it cannot be upgraded, because the pin of batch {batch_id} is missing, or its index is. To repeat an "
+                "uncommitted batch with the current subscriptions, delete its pin and this file",
                 f"batch-{batch_id}.arrow",
             )
         try:
@@ -248,18 +289,26 @@ def _complete_bucket_records(stored: _Stored) -> None:
     """
     folder, log = stored.home / buckets.FOLDER, buckets.BatchLog(stored.home, {}, allow_state_loss=False)
     renewed: dict[tuple[str, str], str] = {}
-    for batch_id in folder.numbers("batch-", ".json"):
+    batches = folder.numbers("batch-", ".json")
+    for batch_id in batches:
         before = log.read(batch_id) or {}
         record = {"due": {}, **UNTIMED.logged(), **before}
-        if (name := record["plan"]) is not None:
+        # An interrupted cleaning may leave an old record without its plan. A start reads one of the last two plans.
+        if (name := record["plan"]) is not None and (batch_id in batches[-2:] or name in folder.names()):
             key = name, record["content_hash"]
             # Without the index, the plan stays. `BatchLog` warns of that when the subscriptions change.
-            if key not in renewed and (generation := stored.generation(batch_id, record["content_hash"])) is not None:
-                index = load_index(generation, stored.limits)
+            if key not in renewed and (index := _readable_index(stored, batch_id, record["content_hash"])) is not None:
                 renewed[key] = log.store(index, _core.JoinPlan(index, log.plan(name), may_change=True), name)
             record["plan"] = renewed.get(key, name)
         if record != before:
             folder.write_json(f"batch-{batch_id}.json", record)
+
+
+def _readable_index(stored: _Stored, batch_id: int, content_hash: str) -> _core.Index | None:
+    with suppress(IndexFormatError, GenerationError):
+        if (generation := stored.generation(batch_id, content_hash)) is not None:
+            return load_index(generation, stored.limits)
+    return None
 
 
 _STEPS: Mapping[int, Sequence[Callable[[_Stored], None]]] = {
