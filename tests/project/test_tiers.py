@@ -71,8 +71,8 @@ from tests.tiers import costs, selection
 settings.register_profile("quick", max_examples=2)
 costs._recorded = lambda: {
     "test_sample.py::test_costly": costs.Cost(0.3, 0.3), "test_sample.py::test_waiting": costs.Cost(0.0, 2.0),
-    "test_sample.py::test_many_cases": costs.Cost(0.2, 0.2, 6),
-    "test_sample.py::test_rule": costs.Cost(1.0, 1.0, 2), "test_sample.py::test_slow_rule": costs.Cost(2.0, 2.0),
+    "test_sample.py::test_many_cases": costs.Cost(0.06, 0.06, 6),
+    "test_sample.py::test_rule": costs.Cost(0.3, 0.3, 2), "test_sample.py::test_slow_rule": costs.Cost(0.5, 0.5),
 }
 selection.RULE_FOLDERS = ("test_sample.py::test_rule", "test_sample.py::test_slow_rule")
 selection._WHOLE_PATH_IDS = {"test_sample.py::test_whole_path"}

@@ -13,7 +13,7 @@ import signal
 import sys
 import time
 
-BUDGET_MINUTES = {"everyday": 16, "long": 36, "servers": 32, "spark": 25, "versions": 4, "alone": 2, "rust": 16}
+BUDGET_MINUTES = {"everyday": 16, "long": 45, "servers": 32, "spark": 25, "versions": 4, "alone": 2, "rust": 16}
 """CPU minutes on two busy cores of 2 GHz."""
 
 _PR_SET_CHILD_SUBREAPER = 36

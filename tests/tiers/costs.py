@@ -35,10 +35,10 @@ class Cost(NamedTuple):
         return self.cpu_seconds > limit.cpu_seconds or self.wall_seconds > limit.wall_seconds
 
 
-CHEAP = Cost(0.25, 1.5)
+CHEAP = Cost(0.1, 1.5)
 """The most that a cheap test takes. The wall time catches tests that mainly wait."""
 
-FUNCTION_SECONDS = 0.5
+FUNCTION_SECONDS = 0.15
 """The CPU time for the cases of one test function in the everyday tier. Its other cases are in the long tier."""
 
 CASES = pytest.StashKey[int]()

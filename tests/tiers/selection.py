@@ -31,7 +31,7 @@ FEW_ROUNDS = Cost(4.0, 12.0)
 
 RULE_FOLDERS = ("tests/service/", "tests/console/", "tests/store/", "tests/publishing/")
 """Each of their test functions guards a rule that no other test compares with an oracle, and needs a store for it."""
-ONE_RULE = Cost(1.5, 3.0)
+ONE_RULE = Cost(0.35, 3.0)
 """The most that a case of such a function takes in the everyday tier."""
 
 _SURPRISE_SECONDS = 2
