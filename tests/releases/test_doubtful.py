@@ -11,6 +11,7 @@ from tests.releases.writers.doubtful import DOCUMENTS, SUBSCRIPTIONS
 from tests.releases.writers.index import answers
 
 FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "doubtful"
+RECORDED = json.loads((FIXTURE / "expected.json").read_text())["answers"]
 
 pytestmark = pytest.mark.parametrize("load", [Broker.load, recompiled])
 
@@ -18,9 +19,9 @@ pytestmark = pytest.mark.parametrize("load", [Broker.load, recompiled])
 def test_all_queries_load_with_their_answers(load):
     broker = load(FIXTURE / "index.sdx")
     assert sorted(broker) == sorted(each.subscription_id for each in SUBSCRIPTIONS)
-    assert answers(broker, DOCUMENTS) == json.loads((FIXTURE / "expected.json").read_text())["answers"]
+    assert answers(broker, DOCUMENTS) == RECORDED
 
 
 def test_they_keep_their_answers_when_saved_again(load, tmp_path):
     load(FIXTURE / "index.sdx").save(tmp_path / "index.sdx")
-    assert answers(load(tmp_path / "index.sdx"), DOCUMENTS) == answers(load(FIXTURE / "index.sdx"), DOCUMENTS) != []
+    assert answers(load(tmp_path / "index.sdx"), DOCUMENTS) == RECORDED
