@@ -81,3 +81,24 @@ def test_buckets_give_the_rows_of_a_broker(tmp_path):
         found = cluster.publish(stream[start : start + 10])
         assert found == oracle.publish(stream[start : start + 10])
         assert found or not start
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT <r>{$t}</r> FROM /order[@k->a] JOIN{a = b, 1 h} /note[@k->b][text->t]",
+        "/order[@k->a] NOT FOLLOWED BY{a = b AND a = c, 1 h} /note[text[@x->b][@y->c]]",
+    ],
+    ids=["as an output", "as a branch"],
+)
+def test_a_node_without_keys_stays_for_a_join_that_reads_no_value_there(query):
+    def found(joins):
+        broker = Broker()
+        assert not broker.register_many(joins).refused
+        stream = ["<order k='1'/>", "<order k='2'/>", "<note k='1'><text x='1' y='1'/></note>"]
+        timed = [Document(str(at), text, timestamp=START + timedelta(minutes=at)) for at, text in enumerate(stream)]
+        return answers([broker.publish_many(timed), broker.advance(END)])
+
+    other = Subscription("other", query, "xscl")
+    assert found([JOINS[0], other]) == found([other])
+    assert len(found([other])) == 1

@@ -3,8 +3,8 @@
 //! The holder of the arguments is bound once for each key, always to the same node. So operators treat the keys like
 //! the values of a repeated element, except that one key with a partner answers an absence (`absences/cases.rs`).
 //!
-//! Holders that differ only in their arguments can share a pattern node, like other conditions. That node is bound as
-//! often as the call with the most keys needs, and the other calls repeat their last key.
+//! A holder can share its pattern node with other holders and with plain variables, like any condition. That node is
+//! bound as often as the call with the most keys needs, and the other calls repeat their last key.
 
 use super::witnesses::normalized;
 use crate::plan::parts::MentionPaths;

@@ -50,7 +50,7 @@ const PATH_COST: u64 = 10;
 const COPIED_BYTES_PER_UNIT: usize = 8;
 /// With at most this many targets, walking a simple path again is cheaper than caching its nodes.
 const FEW_PATTERN_NODES: usize = 16;
-/// Stands for the key of a call of `sx:mentions` that has none, at a node that other operands need.
+/// Stands for the key of a call of `sx:mentions` that has none, at a node that other joins need.
 const NO_KEY: Range<usize> = usize::MAX..usize::MAX;
 
 /// Extracts the witnesses of a document. `schedule` searches the targets, and chooses their order and allowances. A
@@ -388,8 +388,8 @@ impl<'s> DocumentSearch<'s> {
     #[inline(never)]
     fn select_for_each_key(&mut self, id: PatternNodeId, mentions: &[MentionPaths]) -> Option<Vec<Range<usize>>> {
         let (document, symbols, parts) = (self.document, self.symbols, self.population.parts());
-        let operands = parts.pattern_nodes[id].operands.iter();
-        let value_count = operands.filter(|id| parts.operands[**id].reading.measure_number().is_none()).count();
+        // Other joins need a node even if it has no key: they may compare it, output it or read below it.
+        let min_count = usize::from(!parts.has_only_mentions(&parts.pattern_nodes[id]));
         let mut ranges = Vec::new();
         for node in self.buffers.selected.split_off(0) {
             let mut columns = SmallVec::<[Vec<Range<usize>>; 1]>::new();
@@ -407,8 +407,7 @@ impl<'s> DocumentSearch<'s> {
                 };
                 columns.push(keys.iter().map(append).collect());
             }
-            // A `WHERE` needs the node even if it has no key.
-            let count = columns.iter().map(Vec::len).fold(usize::from(value_count > mentions.len()), usize::max);
+            let count = columns.iter().map(Vec::len).fold(min_count, usize::max);
             for row in 0..count {
                 ranges.extend(columns.iter().map(|keys| keys.get(row).or(keys.last()).cloned().unwrap_or(NO_KEY)));
                 self.buffers.selected.push(node);

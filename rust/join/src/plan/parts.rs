@@ -234,6 +234,13 @@ impl Parts {
             _ => None,
         })
     }
+
+    /// Whether each block that has a pattern node reads it with `sx:mentions`. Such a block holds one reference to the
+    /// node, and one to its call.
+    pub(crate) fn has_only_mentions(&self, node: &PatternNode) -> bool {
+        let calls = node.operands.iter().map(|id| &self.operands[*id]).filter(|operand| operand.is_mention());
+        calls.map(|call| call.ref_count).sum::<u32>() == node.ref_count
+    }
 }
 
 impl Operand {
