@@ -80,7 +80,9 @@ def read_mapping(path: str | os.PathLike[str], what: str = "settings") -> dict[s
 def advice(error: Exception) -> str:
     """The likely remedy for an error of YAML's syntax, on a line of its own; empty for any other error."""
     if isinstance(error, yaml.reader.ReaderError):
-        return "\nSave the file as UTF-8, without control characters"
+        if error.reason.endswith("characters are not allowed"):
+            return "\nSave the file as UTF-8, without control characters"
+        return "\nThe file is in another encoding. Save the file as UTF-8"
     if not isinstance(error, yaml.parser.ParserError | yaml.scanner.ScannerError):
         return ""
     return next((remedy for problem, remedy in _PASTING.items() if problem in (error.problem or "")), _QUOTING)
