@@ -27,7 +27,7 @@ def time_zone(name: str) -> TimeZone:
         return TimeZone.fixed(int(f"{fixed[1]}1") * (int(fixed[2]) * 3600 + int(fixed[3]) * 60))
     try:
         zoneinfo.ZoneInfo(name)  # refuses a name that leads out of the database
-        of_system = (file for folder in zoneinfo.TZPATH if (file := Path(folder, name)).is_file())
+        of_system = (path for folder in zoneinfo.TZPATH if (path := Path(folder, name)).is_file())
         file = next(of_system, None) or files("tzdata.zoneinfo") / name
         return TimeZone.from_tzif(file.read_bytes())
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
