@@ -153,7 +153,8 @@ def pipeline_settings() -> Iterator[str]:
 
 SERVICE_SETTINGS = """\
 The keys of the YAML file for `sardonyx serve --config FILE`, and the fields of `sardonyx.service.ServiceSettings`.
-Like every file of settings, fields or a profile, it is in UTF-8, or in UTF-16 with a byte order mark, and a repeated key is an error.
+Like every file of settings, fields or a profile, it is in UTF-8, or in UTF-16 with a byte order mark.
+A repeated key is an error.
 [Deploy the service](../guides/service-operations.md#deploy-the-service) has an example.
 Most services need only these keys:
 
