@@ -31,9 +31,11 @@ def broker_without_sharing(settings: BrokerSettings = SETTINGS) -> Broker:
 class BrokerWithFixedConditions(Broker):
     """Each join that `register` adds gets the layout of release 0.6.0."""
 
-    def register(self, *arguments, **keywords):
+    def register(self, subscription_id, *arguments, **keywords):
+        if subscription_id in self:  # the state below would continue an equal query, unlike a registration
+            self.unregister(subscription_id)
         before = self.joins.save()
-        super().register(*arguments, **keywords)
+        super().register(subscription_id, *arguments, **keywords)
         self.index.place_joins(_core.upgrade_placements(self.index, 4, core_state(before)))
         self.joins.restore(before)
 
