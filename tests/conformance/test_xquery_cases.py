@@ -19,8 +19,8 @@ from tests.support.shared_data import CASES as SHARED
 from tests.support.shared_data import needs_cases
 
 CASES = xquery_cases.load()
-CASE_COUNT = 71
-RESULT_COUNT = 624
+CASE_COUNT = 73
+RESULT_COUNT = 656
 
 # Shared cases with XQuery in them, and how many queries; the last two are not for one document without a clock.
 SHARED_QUERIES = {
