@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.inputs.batch import DocumentBatch, DocumentList
 from sardonyx.inputs.parsed import parse_batch, with_tree
-from sardonyx.model import Document, from_microseconds
+from sardonyx.model import Document, Stamp, from_microseconds
 from sardonyx.settings import Limits
 
 __all__ = ["FEW_DOCUMENTS", "DocumentColumns", "stretches"]
@@ -40,6 +40,8 @@ class DocumentColumns(DocumentBatch):
     originals: list[Document | None] | None = None
     """The object behind each row that intake has read singly, such as a text in another encoding or a document from an
     envelope. The columns hold what the store gets of it, and decide its timestamp and arrival."""
+    is_stamped: pa.BooleanArray | None = None
+    """Whether each timestamp is a `Stamp`; None if none is."""
 
     def __len__(self) -> int:
         """How many documents there are."""
@@ -54,7 +56,8 @@ class DocumentColumns(DocumentBatch):
         if isinstance(rows, slice):
             columns = (self.ids[rows], self.payloads[rows], self.times_us[rows], self.stream, self.arrival)
             read = (self.trees and self.trees[rows], self.facts and self.facts[rows])
-            return DocumentColumns(*columns, *read, self.originals and self.originals[rows])
+            is_stamped = self.is_stamped and self.is_stamped[rows]
+            return DocumentColumns(*columns, *read, self.originals and self.originals[rows], is_stamped)
         row = range(len(self))[rows]
         return next(iter(self[row : row + 1]))
 
@@ -123,7 +126,9 @@ class DocumentColumns(DocumentBatch):
         return replace(self, trees=parse_batch(payloads, limits), originals=originals)
 
     def without_timestamps(self, streams: Collection[str | None]) -> DocumentColumns:
-        return replace(self, times_us=pa.nulls(len(self), pa.int64())) if self.stream in streams else self
+        if self.stream not in streams:
+            return self
+        return replace(self, times_us=pa.nulls(len(self), pa.int64()), is_stamped=None)
 
     def filter(self, is_kept: pa.BooleanArray) -> DocumentColumns:
         """Some of the documents."""
@@ -131,7 +136,8 @@ class DocumentColumns(DocumentBatch):
         trees = self.trees and list(compress(self.trees, is_kept.to_pylist()))
         originals = self.originals and list(compress(self.originals, is_kept.to_pylist()))
         facts = self.facts and self.facts.filter(is_kept)
-        return DocumentColumns(ids, payloads, times_us, self.stream, self.arrival, trees, facts, originals)
+        is_stamped = self.is_stamped and self.is_stamped.filter(is_kept)
+        return DocumentColumns(ids, payloads, times_us, self.stream, self.arrival, trees, facts, originals, is_stamped)
 
     def have_ids(self, ids: Collection[str]) -> pa.BooleanArray:
         """Whether the id of each document is one of some."""
@@ -139,7 +145,11 @@ class DocumentColumns(DocumentBatch):
 
     def timestamps(self) -> list[datetime | None]:
         """The timestamps as objects."""
-        return [None if each is None else from_microseconds(each) for each in self.times_us.to_pylist()]
+        are_stamped = self.is_stamped.to_pylist() if self.is_stamped else repeat(False)
+        return [
+            None if time_us is None else Stamp.at(time_us) if is_stamped else from_microseconds(time_us)
+            for time_us, is_stamped in zip(self.times_us.to_pylist(), are_stamped, strict=False)
+        ]
 
     def sizes(self) -> pa.Array:
         """The bytes of each payload."""

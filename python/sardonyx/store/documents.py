@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from itertools import pairwise
@@ -21,7 +22,7 @@ from sardonyx.inputs.encoding import as_bytes as as_bytes
 from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
 from sardonyx.inputs.trimmed import forms
-from sardonyx.model import DeadLetter, Document, in_utc
+from sardonyx.model import DeadLetter, Document, Stamp, in_utc
 from sardonyx.store import tables
 from sardonyx.store.charsets import Charset
 from sardonyx.store.db import engines
@@ -73,17 +74,18 @@ _PAYLOADS = sa.select(tables.document.c.number, tables.document.c.payload).where
 _COMPARED_ROWS, _COMPARED_BYTES = 250, 64 * 1024
 """So many stored payloads of at most this size are read at a time."""
 _INSERT = (
-    "INSERT INTO document (document_id, stream, timestamp, received_at, payload) {} "
+    "INSERT INTO document (document_id, stream, timestamp, received_at, payload, is_stamped) {} "
     "ON CONFLICT (stream, document_id) DO NOTHING RETURNING document_id, number"
 )
-_ROW = {"sqlite": "(?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s)"}
+_ROW = {"sqlite": "(?, ?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s, %s)"}
+_COLUMN_COUNT = 6
 _INSERT_ROWS = 1000
 _INSERT_ARRAYS = _INSERT.format(
-    "SELECT * FROM unnest(%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[])"
+    "SELECT * FROM unnest(%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[], %s::bool[])"
 )
 _INSERT_SLICES = _INSERT.format("""
 SELECT json_extract(value, '$[0]'), ?, json_extract(value, '$[1]'), ?,
-    substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]'))
+    substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]')), ?
 FROM json_each(?) WHERE true
 """)
 """SQLite has no arrays, so it gets all payloads as one blob, and the other columns as JSON."""
@@ -220,14 +222,15 @@ def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> 
                 arrival, received_at = document.arrival, as_written(document.arrival, dialect)
             timestamp = document.timestamp and as_written(document.timestamp, dialect)
             payload = as_bytes(document.payload)
-            values += (document.document_id, document.stream or "", timestamp, received_at, payload)
+            is_stamped = isinstance(document.timestamp, Stamp) or None
+            values += (document.document_id, document.stream or "", timestamp, received_at, payload, is_stamped)
             size += len(payload)
             if len(payload) > _LARGE_BYTES:
                 connection.info["has_large_parameters"] = True  # for `Database.writing`
-        statement, rows = _INSERT_ARRAYS, len(values) // 5
+        statement, rows = _INSERT_ARRAYS, len(values) // _COLUMN_COUNT
         # An array is one more copy of the payloads.
         if dialect == "postgresql" and rows > _ARRAYS_FROM and size <= _LARGE_BYTES:
-            values = [values[at::5] for at in range(5)]
+            values = [values[at::_COLUMN_COUNT] for at in range(_COLUMN_COUNT)]
         else:
             statement = _insert(dialect, rows)
         numbers.update(engines.execute(connection, statement, *values).fetchall())
@@ -238,22 +241,25 @@ def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dic
     """As `_write_objects`."""
     sizes, count = documents.sizes(), len(documents)
     ends = pc.cumulative_sum(sizes)
-    if not ends[-1].as_py():  # SQLite's `substr` makes null of an empty blob
+    stamped_count = documents.is_stamped.true_count if documents.is_stamped else 0
+    if 0 < stamped_count < count or not ends[-1].as_py():  # SQLite's `substr` makes null of an empty blob
         return _write_objects(connection, documents)
     if ends[-1].as_py() > _LARGE_BYTES:  # each statement copies its parameters
         if count == 1:
             return _write_objects(connection, documents)
         return _write_columns(connection, documents[: count // 2]) | _write_columns(connection, documents[count // 2 :])
     stream, received_at = documents.stream or "", as_written(documents.arrival, connection.dialect.name)
+    is_stamped = bool(stamped_count) or None
     if connection.dialect.name == "postgresql":
         ids, payloads = documents.ids.to_pylist(), documents.payloads.to_pylist()
-        arrays = (ids, [stream] * count, documents.timestamps(), [received_at] * count, payloads)
+        timestamps = replace(documents, is_stamped=None).timestamps()  # plain objects are faster to make
+        arrays = (ids, [stream] * count, timestamps, [received_at] * count, payloads, [is_stamped] * count)
         return dict(engines.execute(connection, _INSERT_ARRAYS, *arrays).fetchall())
     times, starts = documents.times_us.cast(pa.timestamp("us")).cast(pa.string()), pc.add(pc.subtract(ends, sizes), 1)
     name, time, start, size = map(json_texts, (documents.ids, times, starts, sizes))
     rows = json_array(concatenated(["[", name, ",", time, ",", start, ",", size, "]"])).decode()
     payloads = memoryview(joined_bytes(documents.payloads))
-    return dict(engines.execute(connection, _INSERT_SLICES, stream, received_at, payloads, rows).fetchall())
+    return dict(engines.execute(connection, _INSERT_SLICES, stream, received_at, payloads, is_stamped, rows).fetchall())
 
 
 def id_conflict(name: str) -> DeadLetter:

@@ -31,6 +31,7 @@ _alias = tables.document_alias.c
 COLUMNS = (
     *_sample["number", "document_id", "stream"],
     sa.null().label("timestamp"),
+    sa.null().label("is_stamped"),
     _sample.received_at,
     sa.func.length(_sample.payload).label("size"),
 )

@@ -163,7 +163,7 @@ def _newest(queries: Queries, streams: Sequence[str | None], *, with_samples: bo
 
 def _document(queries: Queries, row: Any, name: str) -> Document:
     payload = row.payload or history.payload_of(queries.store, row.number) or b""
-    return Document(name, payload, row.stream or None, row.timestamp, arrival=row.received_at)
+    return Document(name, payload, row.stream or None, history.timestamp_of(row), arrival=row.received_at)
 
 
 class _Blocks:

@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.items import numbers
 from sardonyx.joins.undated import ArrivalClock, is_undated
-from sardonyx.model import Document, from_microseconds, to_microseconds
+from sardonyx.model import Document, Stamp, to_microseconds
 from sardonyx.service.clock import Clock
 from sardonyx.service.joins.time.input_reports import BatchProgress
 from sardonyx.service.joins.time.read_notes import ReadNotes
@@ -80,8 +80,9 @@ class Stamper:
         undated_count = 0 if is_declared else documents.times_us.null_count
         if undated_count:
             stamps = pc.add(numbers(0, undated_count), self._first_stamp_us(undated_count))
-            times_us = pc.replace_with_mask(documents.times_us, documents.times_us.is_null(), stamps)
-            documents = replace(documents, times_us=times_us)
+            is_stamped = documents.times_us.is_null()
+            times_us = pc.replace_with_mask(documents.times_us, is_stamped, stamps)
+            documents = replace(documents, times_us=times_us, is_stamped=is_stamped)
         return Stamped(documents, {documents.stream or "": not undated_count}, progress)
 
     def _stamp_objects(self, documents: Sequence[Document], progress: BatchProgress | None) -> Stamped:
@@ -99,7 +100,7 @@ class Stamper:
                 is_dated.setdefault(document.stream or "", True)
         if undated_positions:
             for time_us, position in enumerate(undated_positions, self._first_stamp_us(len(undated_positions))):
-                dated[position] = replace(dated[position], timestamp=from_microseconds(time_us))
+                dated[position] = replace(dated[position], timestamp=Stamp.at(time_us))
         return Stamped(dated, is_dated, progress)
 
     async def stamp_stored(self, page: Unjoined, backlog_since: datetime | None) -> Unjoined:
@@ -107,8 +108,7 @@ class Stamper:
         undated_streams = {
             document.stream or ""
             for _, document in page.documents
-            # A pipeline that stamps a document gives it the same time as its arrival.
-            if is_undated(document, self._settings) or document.timestamp == document.arrival
+            if is_undated(document, self._settings) or isinstance(document.timestamp, Stamp)
         }
         await self._notes.note_undated(undated_streams, backlog_since)
         self._notes.note_unordered(undated_streams)  # Spark's tasks store their documents in any order
@@ -118,7 +118,7 @@ class Stamper:
         rows = [row for row in zip(page.documents, page.times_us, strict=True) if row[0][0] not in undated]
         stamps = {}
         for time_us, (number, document) in enumerate(undated.items(), self._first_stamp_us(len(undated))):
-            stamps[number] = from_microseconds(time_us)
+            stamps[number] = Stamp.at(time_us)
             rows.append(((number, replace(document, timestamp=stamps[number])), time_us))
         return page._replace(
             documents=[numbered for numbered, _ in rows], times_us=[time_us for _, time_us in rows], stamps=stamps

@@ -12,7 +12,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sardonyx.model import Document, from_microseconds
+from sardonyx.model import Document, Stamp, from_microseconds, to_microseconds
 from sardonyx.store import Store, samples, tables
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
@@ -154,7 +154,13 @@ def documents_in(connection: sa.Connection, numbers: Sequence[int]) -> list[tupl
 
 def _numbered(row: sa.Row[Any]) -> tuple[int, Document]:
     stream = row.stream or None
-    return row.number, Document(row.document_id, row.payload, stream, row.timestamp, arrival=row.received_at)
+    return row.number, Document(row.document_id, row.payload, stream, timestamp_of(row), arrival=row.received_at)
+
+
+def timestamp_of(row: Any) -> datetime | None:
+    """The timestamp in the row of a document or sample, as joins must get it."""
+    timestamp: datetime | None = row.timestamp
+    return Stamp.at(to_microseconds(timestamp)) if timestamp and row.is_stamped else timestamp
 
 
 def count_after(store: Store, number: int) -> tuple[Counter[str], int]:

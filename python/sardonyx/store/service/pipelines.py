@@ -116,7 +116,8 @@ def unjoined(store: Store, key: Key, batches: int | None) -> Unjoined:
 
 def save_stamps(connection: sa.Connection, numbers: Sequence[int], stamps: Mapping[int, datetime]) -> None:
     """Store the `Unjoined.stamps` of some documents in the transaction that joins them, since a replay needs them."""
-    if rows := [{"stamped": number, "timestamp": stamps[number]} for number in numbers if number in stamps]:
+    stamped = (number for number in numbers if number in stamps)
+    if rows := [{"stamped": number, "timestamp": stamps[number], "is_stamped": True} for number in stamped]:
         connection.execute(sa.update(tables.document).where(tables.document.c.number == sa.bindparam("stamped")), rows)
 
 

@@ -26,11 +26,14 @@ document = Table(
     Column("timestamp", EVENT_TIME),
     Column("received_at", MOMENT, nullable=False, server_default=NOW),
     Column("payload", LargeBinary, nullable=False),
+    Column("is_stamped", Boolean),
     UniqueConstraint("stream", "document_id"),
     Index(None, "stream", "number"),
     sqlite_autoincrement=True,
 )
-"""The documents, their bytes as received. A document of no stream has the empty one."""
+"""The documents, their bytes as received. A document of no stream has the empty one.
+
+`is_stamped` is true if the `timestamp` is only the arrival of an undated document, and otherwise null."""
 
 document_alias = Table(
     "sardonyx_document_alias",

@@ -61,6 +61,16 @@ dated_stream = Table(
 )
 """Whether the last document that joins got from a stream has stated its own time."""
 
+join_period = Table(
+    "sardonyx_join_period",
+    metadata,
+    Column("number", Integer, primary_key=True, autoincrement=False),
+    *(Column(name, NUMBER) for name in ("last_document", "last_advance", "lateness_us")),
+)
+"""The `lateness` with which joins have got the documents and advances up to two numbers, which are null while it lasts.
+
+`lateness_us` is null for the period of the releases that have not recorded it."""
+
 single_watermark = Table(
     "sardonyx_single_watermark", metadata, Column("last_document", NUMBER, primary_key=True, autoincrement=False)
 )

@@ -1,0 +1,42 @@
+"""Which timestamps are only arrivals, and under which `lateness` the log of joins was written."""
+
+import sqlalchemy as sa
+from alembic import op
+
+from sardonyx.store.migrations.privileges import copy_privileges
+
+revision = "0033"
+down_revision = "0032"
+
+_NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
+
+
+def upgrade() -> None:
+    """Add the column and the table, and fill both for the stored documents."""
+    _mark_stamps()
+    _end_earlier_releases(op.get_bind())
+
+
+def _mark_stamps() -> None:
+    """Up to release 0.7.0, the store knew only for the last document of each stream whether it was stamped."""
+    op.add_column("document", sa.Column("is_stamped", sa.Boolean))
+    op.execute(
+        "UPDATE document SET is_stamped = true WHERE timestamp IS NOT NULL "
+        "AND stream IN (SELECT stream FROM sardonyx_dated_stream WHERE NOT is_dated)"
+    )
+
+
+def _end_earlier_releases(connection: sa.Connection) -> None:
+    table = op.create_table(
+        "sardonyx_join_period",
+        sa.Column("number", sa.Integer, autoincrement=False),
+        *(sa.Column(name, _NUMBER) for name in ("last_document", "last_advance", "lateness_us")),
+        sa.PrimaryKeyConstraint("number", name="sardonyx_join_period_pkey"),
+    )
+    copy_privileges((table.name, "sardonyx_join_snapshot"))
+    last_document, last_advance = (
+        connection.scalar(sa.text(f"SELECT coalesce(max(number), 0) FROM {name}"))
+        for name in ("document", "sardonyx_join_advance")
+    )
+    if last_document or last_advance:
+        connection.execute(table.insert().values(number=0, last_document=last_document, last_advance=last_advance))
