@@ -1,0 +1,77 @@
+"""The periods of the log of joins. A replay needs the `lateness` of each, or it would leave fired deadlines open."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from sardonyx.settings import JoinSettings, microseconds
+from sardonyx.store import Store, tables
+from sardonyx.store.joins import join_advances
+
+__all__ = ["Period", "begin", "load", "period_of"]
+
+_ENDLESS = 2**63 - 1
+_MIGRATED = 0
+"""The number of the period that a migration has ended."""
+_period = tables.join_period.c
+
+
+class Period(NamedTuple):
+    """How the joins have got the documents and the advances up to two numbers."""
+
+    last_document: int
+    last_advance: int
+    lateness_us: int
+    follows_all_documents: bool = False
+    """Whether each document that a join might have read has fired its deadlines, even an undated or unrelated one."""
+
+
+def load(store: Store, settings: JoinSettings) -> list[Period]:
+    """All periods, oldest first. The last has no end."""
+    with store.reading() as connection:
+        rows = connection.execute(tables.join_period.select().order_by(_period.number)).all()
+    periods = [
+        Period(
+            _ENDLESS if row.last_document is None else row.last_document,
+            _ENDLESS if row.last_advance is None else row.last_advance,
+            _unrecorded_us(settings) if row.lateness_us is None else row.lateness_us,
+            row.number == _MIGRATED,
+        )
+        for row in rows
+    ]
+    return [*periods, Period(_ENDLESS, _ENDLESS, microseconds(settings.lateness))]
+
+
+def _unrecorded_us(settings: JoinSettings) -> int:
+    """The default was 0 as long as the store did not record the lateness."""
+    return microseconds(settings.lateness) if "lateness" in settings.model_fields_set else 0
+
+
+def period_of(periods: Sequence[Period], *, document: int = 0, advance: int = 0) -> Period:
+    """The period of a document, of an advance, or of a snapshot that covers both.
+
+    >>> periods = [Period(10, 3, 0), Period(_ENDLESS, _ENDLESS, 60)]
+    >>> [period_of(periods, document=10, advance=advance).lateness_us for advance in (3, 4)]
+    [0, 60]
+    """
+    return next(period for period in periods if document <= period.last_document and advance <= period.last_advance)
+
+
+def begin(store: Store, settings: JoinSettings) -> None:
+    """Record that further documents are joined with these settings. For the process that serves the store."""
+    lateness_us = microseconds(settings.lateness)
+    is_open = _period.last_document.is_(None)
+    with store.reading() as connection:
+        if connection.scalar(sa.select(_period.lateness_us).where(is_open)) == lateness_us:
+            return
+    update = sa.update(tables.join_period)
+    with store.writing() as connection:
+        last_document = connection.scalar(sa.select(sa.func.max(tables.document.c.number))) or 0
+        last_advance = join_advances.last_in(connection)
+        connection.execute(update.where(is_open).values(last_document=last_document, last_advance=last_advance))
+        connection.execute(update.where(_period.lateness_us.is_(None)).values(lateness_us=_unrecorded_us(settings)))
+        number = (connection.scalar(sa.select(sa.func.max(_period.number))) or _MIGRATED) + 1
+        connection.execute(sa.insert(tables.join_period).values(number=number, lateness_us=lateness_us))
