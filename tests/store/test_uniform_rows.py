@@ -16,6 +16,7 @@ from sardonyx.store import Store, shared_settings, sources, tables
 from sardonyx.store.joins import join_advances
 from sardonyx.store.service import keys, outbox
 from tests.support.databases import sql
+from tests.support.migrated import BACK_TO_0031
 
 NOW = datetime(2025, 5, 1, tzinfo=UTC)
 
@@ -24,7 +25,7 @@ NOW = datetime(2025, 5, 1, tzinfo=UTC)
 def migrate(store):
     def run(*statements):
         with store.writing() as connection:
-            for statement in (*statements, sa.text("UPDATE sardonyx_version SET version_num = '0031'")):
+            for statement in (*statements, *map(sa.text, BACK_TO_0031)):
                 connection.execute(statement)
         Store(store.engine.url.render_as_string(hide_password=False)).close()
 
@@ -85,16 +86,16 @@ def test_shared_settings_that_were_left_out_are_no_change(store, migrate, broker
     assert shared_settings.latest(store) == content  # or the service would drain Spark's tasks, and warn of replays
 
 
-def test_the_role_of_a_service_suffices_for_it_and_that_of_a_reader_does_not(store_database):
+def test_a_reader_cannot_migrate_and_keeps_its_privileges_when_the_owner_does(store_database):
     role = f"test_{uuid.uuid4().hex}"
     url = store_database.replace("postgres@", f"{role}@")
     grant = f"GRANT {{}} ON sardonyx_version, {', '.join(tables.metadata.tables)} TO {role}"
     sql(store_database, f"CREATE ROLE {role} LOGIN", grant.format("SELECT"))
-    sql(store_database, "UPDATE sardonyx_version SET version_num = '0031'")
+    sql(store_database, *BACK_TO_0031)
     with pytest.raises(SettingsError, match="this role lacks a privilege"):
         Store(url)
-    sql(store_database, grant.format("INSERT, UPDATE, DELETE"))
-    Store(url).close()
+    Store(store_database).close()
+    assert sql(url, "SELECT * FROM sardonyx_join_period") == []
     assert sql(store_database, "SELECT version_num > '0031' FROM sardonyx_version") == [(True,)]
 
 
@@ -109,7 +110,7 @@ def test_a_role_that_sees_only_some_rows_is_refused(store_database, is_owner):
         "ALTER TABLE api_key ENABLE ROW LEVEL SECURITY",
         "CREATE POLICY of_tenant ON api_key USING (tenant = current_user)",
         *([f"ALTER TABLE api_key OWNER TO {role}, FORCE ROW LEVEL SECURITY"] if is_owner else []),
-        "UPDATE sardonyx_version SET version_num = '0031'",
+        *BACK_TO_0031,
     )
     with pytest.raises(SettingsError, match=r"row-level security.*api_key.*as the owner.*BYPASSRLS"):
         Store(store_database.replace("postgres@", f"{role}@"))

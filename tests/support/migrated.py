@@ -17,6 +17,12 @@ from sardonyx.store.db import schema
 
 migrate = schema._upgrade
 """The real migrations."""
+BACK_TO_0031 = (
+    "ALTER TABLE document DROP COLUMN is_stamped",
+    "DROP TABLE sardonyx_join_period",
+    "UPDATE sardonyx_version SET version_num = '0031'",
+)
+"""The statements that give a store the tables of release 0.7.0."""
 
 
 @cache

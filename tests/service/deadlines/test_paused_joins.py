@@ -21,6 +21,7 @@ from tests.service.deadlines.conftest import (
     payment,
     ship,
 )
+from tests.support.migrated import BACK_TO_0031
 
 
 def undated(document):
@@ -280,6 +281,8 @@ def test_the_migration_records_the_requests_that_were_reported_before_it(rig):
     expected = reported()
     assert (len(expected), len(rig.told("spent"))) == (4, 1)
     with rig.service.store.writing() as connection:
+        for statement in BACK_TO_0031:
+            connection.exec_driver_sql(statement)
         for table in (tables.reported_request, tables.included_sample):
             table.drop(connection)
         for column in ("paused_us", "paused_document", "paused_advance"):
