@@ -166,20 +166,19 @@ def test_only_an_unpunctual_order_is_overdue(day, is_overdue, caplog):
 @pytest.mark.parametrize(
     "query",
     [
-        OVERDUE.format("day <= due"),
+        OVERDUE.format("day - due <= 0"),
         "/order[id->a][v->p][v->q] FOLLOWED BY{a = b, 1 h} /x[id->b] FOLLOWED BY{a = c WHERE p - q > 1, 1 h} /y[id->c]",
     ],
 )
-def test_a_date_that_is_compared_as_a_number_is_warned_of_once(query, caplog):
+def test_a_date_in_arithmetic_is_warned_of_once(query, caplog):
     broker = joining(query)
     broker.register("text", OVERDUE.format("day != due"), language="xscl")
     broker.publish_many([event("order", 0, "5"), event("ship", 1, "-2026")])
     assert not broker.joins.for_owners
     for second in (2, 4):
         broker.publish_many([event("order", second, "2026-05-10"), event("ship", second + 1, "2026-05-09")])
-        broker.register(f"other{second}", "/other", language="xscl")
-    assert broker.joins.for_owners == {("date_as_number", "j")}
-    assert sum("xs:date(day) <= xs:date(due)" in each for each in caplog.messages) == 1
+    assert broker.joins.for_owners == {("unreadable_value", "j")}
+    assert sum("a date in arithmetic" in each for each in caplog.messages) == 1
 
 
 def test_explain_shows_the_values_of_a_condition():

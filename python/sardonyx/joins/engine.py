@@ -27,7 +27,6 @@ __all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "core_state", "join_i
 
 _FOR_OWNERS = (
     "belated_reply",
-    "date_as_number",
     "hot_key",
     "same_id",
     "tie",

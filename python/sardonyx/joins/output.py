@@ -19,7 +19,6 @@ from sardonyx.model import JOIN_ERRORS, DeadLetter, Document, Notification, from
 from sardonyx.notification_objects import from_rows
 
 __all__ = [
-    "DATE_AS_NUMBER",
     "HOT_KEY",
     "JOIN_ERRORS",
     "SAME_ID",
@@ -36,10 +35,6 @@ __all__ = [
     "uncertain_warning",
 ]
 
-DATE_AS_NUMBER = (
-    "Its WHERE has compared a date or a time as a number, which is always false. Cast both sides, as in "
-    "xs:date(day) <= xs:date(due), or with xs:dateTime, xs:time or sx:parse-dateTime"
-)
 HOT_KEY = (
     "Many documents in its window have the same key, and each new one is compared or paired with over a hundred of "
     "them. Add an equality to the key, or shorten the window. In a chain, use NEXT if the first partner is enough"
@@ -57,9 +52,9 @@ UNFINDABLE_NAME = (
     "the name. The function is for reference numbers; for other names, register a filter with sx:search for each name"
 )
 UNREADABLE_VALUE = (
-    "A document has a blank or malformed value that its WHERE cannot read as a number or a date. A backtest or "
-    "`sardonyx match` shows malformed values, but no blank or repeated ones. If the join expects such values, test "
-    "them, as in `normalize-space(due)` or `due castable as xs:date`"
+    "Its WHERE cannot read a blank or malformed value, a date in arithmetic without xs:date, or a local time beside a "
+    "time with a zone. A backtest or `sardonyx match` shows malformed values, but no blank or repeated ones. If the "
+    "join expects such values, test them, as in `normalize-space(due)` or `due castable as xs:date`"
 )
 _WARNINGS = {
     "belated_reply": (
@@ -70,7 +65,6 @@ _WARNINGS = {
         "documents that joins ignored, because an earlier document with other content has the same stream, id and "
         "timestamp: %s, such as %r. Give each event its own id"
     ),
-    "date_as_number": f"joins that may give wrong answers: %s, such as %r. {DATE_AS_NUMBER}",
     "hot_key": f"joins that get slower with each document of a key: %s, such as %r. {HOT_KEY}",
     "lagging": (
         "documents of joins with deadlines that are older than the documents of other streams: %s, such as %r. Those "
@@ -145,7 +139,6 @@ class JoinWarning(NamedTuple):
         "assumed_utc",
         "belated_reply",
         "conflict",
-        "date_as_number",
         "hot_key",
         "lagging",
         "nearly_full",
@@ -186,7 +179,7 @@ class WarningLog:
     def add(self, warnings: Counter[JoinWarning]) -> None:
         """Log one line for each kind of warning. A stream that lags goes on lagging, so that is logged once."""
         new = Counter({each: count for each, count in warnings.items() if each not in self._logged})
-        self._logged.update(each for each in new if each.kind in ("tie", "same_id", "date_as_number", "hot_key"))
+        self._logged.update(each for each in new if each.kind in ("tie", "same_id", "hot_key"))
         for (kind, subject), count in summarised(new).items():
             # On Spark, every task gives the warnings of extraction, and the driver logs each topic once.
             if kind in TIME_WARNINGS:

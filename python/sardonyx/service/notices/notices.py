@@ -10,7 +10,6 @@ from datetime import datetime
 from xml.sax.saxutils import escape, quoteattr
 
 from sardonyx.joins.output import (
-    DATE_AS_NUMBER,
     HOT_KEY,
     SAME_ID,
     UNCERTAIN_RESULT,
@@ -68,7 +67,6 @@ _JOIN_WARNINGS = {
         "An absence of the subscription {} may be false: a document with its key and a timestamp in its window came "
         "only after it was reported. Raise joins.grace to the delay of that document's publisher."
     ),
-    "date_as_number": f"The subscription {{}} may give wrong answers. {DATE_AS_NUMBER}.",
     "hot_key": f"The subscription {{}} is getting slow. {HOT_KEY}.",
     "same_id": f"The subscription {{}} has skipped a pair. {SAME_ID}.",
     "tie": f"The subscription {{}} may miss documents. {TIE}",

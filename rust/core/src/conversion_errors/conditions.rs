@@ -5,23 +5,33 @@ use sardonyx_query::lint::converter::Converter;
 use sardonyx_query::lint::join_conditions::{converted_operands, reference};
 use sardonyx_query::syntax::xscl::ast::{Block, Condition, NodeAt, Reference};
 
-/// A filter for each text of one document that a condition converts, with the number of that document's block.
-pub(super) fn filters(condition: &Condition, blocks: &[Block]) -> Vec<(usize, String)> {
+/// A filter on the documents of one block of a join.
+pub(super) struct BlockFilter {
+    pub(super) block: usize,
+    pub(super) query: String,
+    /// Whether the join reads ISO dates and times where this filter needs numbers.
+    pub(super) reads_times: bool,
+}
+
+/// A filter for each text of one document that a condition converts.
+pub(super) fn filters(condition: &Condition, blocks: &[Block]) -> Vec<BlockFilter> {
     let at = |variable: NodeAt, test: String| {
         let block = usize::from(variable.block);
-        (block, format!("{}[{test}]", path_of(&blocks[block], variable.node)))
+        let query = format!("{}[{test}]", path_of(&blocks[block], variable.node));
+        BlockFilter { block, query, reads_times: false }
     };
     let filter = |(operand, converter): &(String, Converter)| {
         let (text, references) = with_paths(operand, condition);
         let variable = references.first()?.variable;
         let test = match converter {
-            Converter::XPath1 => format!("{text} < 0"),
+            Converter::XPath1 | Converter::Ordered => format!("{text} < 0"),
             Converter::Number => format!("exists(({text}) ! number(.))"),
             Converter::Cast(to) => format!("exists(({text}) ! {}(.))", to.qualified_name()),
             Converter::Call(function) => format!("exists(({text}) ! {}(.))", function.name()),
             Converter::AllDigits => return None,
         };
-        references.iter().all(|reference| reference.variable == variable).then(|| at(variable, test))
+        let filter = BlockFilter { reads_times: *converter == Converter::Ordered, ..at(variable, test) };
+        references.iter().all(|reference| reference.variable == variable).then_some(filter)
     };
     let paths = condition.references.iter().filter(|reference| !reference.is_variable());
     let inside = paths.map(|reference| at(reference.variable, format!("exists({})", reference.path)));

@@ -13,12 +13,14 @@ mod screens;
 use self::follow::Unread;
 use self::screens::Screens;
 use crate::subscriptions::View;
+use conditions::BlockFilter;
 use sardonyx_document::{Document, Locator, NodeId, NodeKind, Source};
 use sardonyx_index::Dialect;
 use sardonyx_index::build::bulk;
 use sardonyx_index::population::{CapacityError, SnapshotSegment, Tombstones};
 use sardonyx_join::filter_of;
 use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
+use sardonyx_query::library::iso_time::IsoTime;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::{xquery, xscl};
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,6 +106,9 @@ impl ConversionChecker {
         for ((screens, are_blocks), names) in all.filter(|(screens, _)| !screens.is_empty()).zip(&mut worker.0) {
             is_cut_short |= !screens.search(names, document, stream, &mut left, &mut |id, mut unread| {
                 if are_blocks {
+                    if id.starts_with(READS_TIMES) && IsoTime::parse(&unread.text).is_some() {
+                        return;
+                    }
                     unread.fault.advice = unread.fault.advice.map(advice_for_joins);
                 }
                 let id = id.split_once(':').filter(|_| are_blocks).map_or(id, |(_, own)| own);
@@ -123,6 +128,9 @@ fn advice_for_joins(advice: String) -> String {
     advice.replace(" in the language `xpath3`", "").replace("the language `xpath3`", "`xs:double(…)`")
 }
 
+/// Begins the id of a filter with [`BlockFilter::reads_times`].
+const READS_TIMES: &str = "t";
+
 /// Each block of each join as a filter, and so is each conversion in a `WHERE`.
 fn blocks(joins: &sardonyx_join::Population, only: Option<&str>) -> Result<Option<Screens>, CapacityError> {
     let limits = QueryLimits::STORED;
@@ -138,9 +146,12 @@ fn blocks(joins: &sardonyx_join::Population, only: Option<&str>) -> Result<Optio
         let Ok(query) = parsed else { continue };
         let wheres = query.operators.iter().filter_map(|operator| operator.condition.as_ref());
         let conversions = wheres.flat_map(|condition| conditions::filters(condition, &query.blocks));
-        for (number, (block, filter)) in query.blocks.iter().map(filter_of).enumerate().chain(conversions).enumerate() {
-            let stream = query.blocks[block].stream.as_deref().or(join.stream.as_deref()).map(str::to_owned);
-            filters.push((format!("{number}:{}", join.id), filter, stream, bindings.len()));
+        let of_blocks = query.blocks.iter().map(filter_of).enumerate();
+        let of_blocks = of_blocks.map(|(block, query)| BlockFilter { block, query, reads_times: false });
+        for (number, filter) in of_blocks.chain(conversions).enumerate() {
+            let stream = query.blocks[filter.block].stream.as_deref().or(join.stream.as_deref()).map(str::to_owned);
+            let prefix = if filter.reads_times { READS_TIMES } else { "" };
+            filters.push((format!("{prefix}{number}:{}", join.id), filter.query, stream, bindings.len()));
         }
         bindings.push(namespaces);
     }

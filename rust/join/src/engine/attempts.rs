@@ -33,7 +33,6 @@ use crate::state::settings::Settings;
 use crate::state::uncertainty::inherited::document_carrier;
 use crate::state::uncertainty::missed::KeyDigests;
 use crate::state::uncertainty::ties::Obstacle;
-use crate::state::uncertainty::unreadable::Misreading;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use sardonyx_document::parse_str;
@@ -232,12 +231,7 @@ fn run_attempts(
                 outcome.warnings.extend(slow.into_iter().map(Warning::HotKey));
             }
             if !engine.state.unreadable.unreported.is_empty() {
-                outcome.warnings.extend(engine.state.unreadable.unreported.drain(..).map(|(misreading, id)| {
-                    match misreading {
-                        Misreading::DateAsNumber => Warning::DateAsNumber(id),
-                        Misreading::Unreadable => Warning::UnreadableValue(id),
-                    }
-                }));
+                outcome.warnings.extend(engine.state.unreadable.unreported.drain(..).map(Warning::UnreadableValue));
             }
             if !engine.absences.reported.belated.is_empty() {
                 outcome.warnings.extend(engine.absences.reported.belated.drain(..).map(Warning::BelatedReply));

@@ -67,8 +67,6 @@ pub enum Warning {
     HotKey(Arc<str>),
     /// A possible reply has come after an advance had reported its absence to the subscription with this id.
     BelatedReply(Arc<str>),
-    /// The `WHERE` of the subscription with this id has read a date or a time as a number.
-    DateAsNumber(Arc<str>),
     /// A document has a value that the `WHERE` of the subscription with this id cannot convert.
     UnreadableValue(Arc<str>),
     /// The subscription with this id has published an uncertain result, which may suppress another join's notification.

@@ -9,9 +9,11 @@ use crate::plan::conditions::Expression;
 use crate::plan::patterns::verbatim::{ERROR_MARK, verbatim_texts};
 use crate::plan::query::STRICTLY_LATER;
 use crate::time::{format_duration, format_timestamp};
+use sardonyx_query::library::iso_time::IsoTime;
 use sardonyx_query::library::xpath1_number;
+use sardonyx_query::lint::converter::Converter;
 use sardonyx_query::lint::converter::number_advice;
-use sardonyx_query::lint::join_conditions::numeric_references;
+use sardonyx_query::lint::join_conditions::converted_references;
 use sardonyx_query::syntax::xscl::ast::{Condition, OperatorKind};
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -278,17 +280,21 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
     /// Formats the inputs of the condition, with advice for texts that are not numbers.
     fn describe_inputs(&self, pair: ChoicePair<'_>) -> String {
         let specs = self.condition.map(|condition| Expression::new(condition).1).unwrap_or_default();
-        let numeric = self.condition.map(numeric_references).unwrap_or_default();
+        let [numeric, ordered] = [Converter::XPath1, Converter::Ordered].map(|converter| {
+            self.condition.map(|condition| converted_references(condition, converter)).unwrap_or_default()
+        });
         let shown = specs.iter().zip(self.inputs(pair)).map(|(spec, value)| {
             let name = spec.text.strip_prefix("string(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(&spec.text);
-            let is_converted = numeric.iter().any(|reference| &*reference.text == name);
+            let [is_numeric, is_ordered] =
+                [&numeric, &ordered].map(|references| references.iter().any(|reference| &*reference.text == name));
+            let needs_number = |text: &str| is_numeric || (is_ordered && IsoTime::parse(text).is_none());
             let text = |text: &str| match text.parse() {
                 _ if spec.is_typed && text.starts_with(ERROR_MARK) => {
                     "an error, since a value cannot be read".to_owned()
                 }
                 _ if spec.is_typed => quoted(&text[1..]),
                 Ok(number) if spec.is_number => xpath1_number::to_string(number),
-                _ if is_converted && xpath1_number::to_number(text).is_nan() => {
+                _ if needs_number(text) && xpath1_number::to_number(text).is_nan() => {
                     let advice = number_advice(text).map(|advice| format!(": {}", advice.replace('…', name)));
                     format!("{} (is no number{})", quoted(text), advice.unwrap_or_default())
                 }

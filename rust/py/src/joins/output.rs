@@ -68,7 +68,6 @@ pub(super) fn named_warnings(warnings: &[Warning]) -> Vec<(&'static str, &str)> 
         Warning::Conflict(document_id) => ("conflict", &**document_id),
         Warning::Lagging(document_id) => ("lagging", &**document_id),
         Warning::NearlyFull(document_id) => ("nearly_full", &**document_id),
-        Warning::DateAsNumber(subscription_id) => ("date_as_number", &**subscription_id),
         Warning::UnreadableValue(subscription_id) => ("unreadable_value", &**subscription_id),
         Warning::BelatedReply(subscription_id) => ("belated_reply", &**subscription_id),
         Warning::UncertainResult(subscription_id) => ("uncertain_result", &**subscription_id),

@@ -6,6 +6,7 @@ use super::{Context, Evaluation};
 use crate::ir::cells::{CompareOp, ExprId};
 use crate::ir::semantics::Type;
 use crate::library::compare::satisfies;
+use crate::library::iso_time::order_of_times;
 use crate::library::xpath1_number::to_number;
 use crate::library::{Atomic, Item, Outcome, Text};
 use hashbrown::HashSet;
@@ -50,6 +51,12 @@ impl<'d> Evaluation<'_, 'd> {
                 let (left, right) = (self.string(a, context)?, self.string(b, context)?);
                 self.charge_text(left.len().min(right.len()))?;
                 Ok((*left == *right) == (op == CompareOp::Equal))
+            }
+            (Type::String, Type::String) if self.evaluator.orders_times => {
+                match self.number(a, context)?.partial_cmp(&self.number(b, context)?) {
+                    None => Ok(satisfies(op, order_of_times(&self.string(a, context)?, &self.string(b, context)?)?)),
+                    order => Ok(satisfies(op, order)),
+                }
             }
             _ => Ok(compare_numbers(op, self.number(a, context)?, self.number(b, context)?)),
         }

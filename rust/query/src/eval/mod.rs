@@ -116,6 +116,7 @@ pub struct Evaluator<'d> {
     /// The first dynamic error that made a condition unknown.
     ignored: Option<Rc<DynamicError>>,
     quotes_values: bool,
+    orders_times: bool,
     /// See [`Self::repeat_one_query`].
     has_one_query: bool,
 }
@@ -148,6 +149,7 @@ impl<'d> Evaluator<'d> {
             searched: SearchedNodes::default(),
             ignored: None,
             quotes_values: false,
+            orders_times: false,
             has_one_query: false,
         }
     }
@@ -217,6 +219,12 @@ impl<'d> Evaluator<'d> {
     #[inline]
     pub fn quote_values(&mut self) {
         self.quotes_values = true;
+    }
+
+    /// From now on, `<`, `<=`, `>` and `>=` compare two strings as dates or times if both are in ISO 8601.
+    #[inline]
+    pub fn order_times(&mut self) {
+        self.orders_times = true;
     }
 
     /// Promises that all evaluations are of one query with the same constants, at one node after another.

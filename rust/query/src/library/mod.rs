@@ -14,6 +14,7 @@ mod fragment;
 mod function;
 pub(crate) mod function_groups;
 mod functions;
+pub mod iso_time;
 pub mod key;
 pub mod mentions;
 mod moment;

@@ -1,5 +1,6 @@
 //! Whether a conversion can read a text, and what to write if it cannot.
 
+use crate::library::iso_time::IsoTime;
 use crate::library::xpath1_number::to_number;
 use crate::library::{self, Atomic, AtomicType, Environment, Function, Item, Meter, Text, parse_double, single};
 use sardonyx_document::Document;
@@ -15,7 +16,9 @@ const PARSE_DATE_TIME: &str = "`sx:parse-dateTime()` reads it";
 pub enum Converter {
     /// To a number by the rules of XPath 1.0, which give NaN for other text.
     XPath1,
-    /// `number()` of XPath 3.1, which does the same.
+    /// As [`Converter::XPath1`], or to an ISO date or time: `<` between two texts in the `WHERE` of a join.
+    Ordered,
+    /// `number()` of XPath 3.1, which gives NaN too.
     Number,
     /// To a double whose last digit matters, as in a remainder. Only rounding is a fault; another converter finds the rest.
     AllDigits,
@@ -59,6 +62,8 @@ impl Converter {
             return None;
         }
         let (problem, advice) = match self {
+            Converter::Ordered if IsoTime::parse(text).is_some() => return None,
+            Converter::Ordered => return Converter::XPath1.fault(text, document),
             Converter::XPath1 if !to_number(text).is_nan() => return None,
             Converter::XPath1 => ("is not a number in XPath 1.0".to_owned(), Some(xpath1_advice(text)?)),
             Converter::Number if parse_double(text).is_some() => return None,

@@ -3,17 +3,24 @@
 
 use super::conversions::{Conversion, Origin, find_conversions};
 use super::converter::Converter;
-use crate::ir::cells::{CompareOp, Constant, Expr, NodeTest};
+use crate::ir::cells::{CompareOp, Constant, Expr, ExprId, NodeTest, Query, Type};
 use crate::ir::display::Printer;
 use crate::ir::symbols::{SymbolTable, Symbols, parts};
 use crate::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
 use crate::syntax::xscl::ast::{Condition, Normal, Operand, Operator, Reference};
 use std::collections::HashSet;
 
-/// The references whose own values a condition reads as numbers of XPath 1.0.
-pub fn numeric_references(condition: &Condition) -> Vec<&Reference> {
-    let numeric = converted_operands(condition).into_iter().filter(|(_, converter)| *converter == Converter::XPath1);
-    numeric.filter_map(|(operand, _)| reference(&operand, condition)).collect()
+/// The references whose own values a condition reads with a converter.
+pub fn converted_references(condition: &Condition, wanted: Converter) -> Vec<&Reference> {
+    let converted = converted_operands(condition).into_iter().filter(|(_, converter)| *converter == wanted);
+    converted.filter_map(|(operand, _)| reference(&operand, condition)).collect()
+}
+
+/// The operands of `<`, `<=`, `>` or `>=` between texts, which a `WHERE` may compare as ISO dates or times.
+pub fn ordered_texts(query: Query<'_>, expr: Expr) -> Option<[ExprId; 2]> {
+    let Expr::Compare(op, a, b) = expr else { return None };
+    let is_text = |operand: ExprId| matches!(query.facts(operand).kind(), Type::String | Type::NodeSet);
+    (!matches!(op, CompareOp::Equal | CompareOp::NotEqual) && is_text(a) && is_text(b)).then_some([a, b])
 }
 
 /// The parts of [`Condition::expression`] that are converted from text, each with its converter.
@@ -28,13 +35,17 @@ pub fn converted_operands(condition: &Condition) -> Vec<(String, Converter)> {
         (None, Origin::Nodes(NodeTest::Name(symbol))) => Some(parts(symbols.resolve(symbol)).1.to_owned()),
         (None, _) => None,
     };
-    let conversions = find_conversions(parsed.query(), None);
+    let query = parsed.query();
+    let comparisons = (0..query.cells.len() as ExprId).filter_map(|id| ordered_texts(query, query.as_expr(id)?));
+    let ordered: HashSet<String> = comparisons.flatten().map(|operand| printer.text(operand)).collect();
+    let with_converter = |conversion: &Conversion| {
+        let operand = text(conversion)?;
+        let is_ordered = conversion.converter == Converter::XPath1 && ordered.contains(&operand);
+        Some((operand, if is_ordered { Converter::Ordered } else { conversion.converter }))
+    };
+    let conversions = find_conversions(query, None);
     let mut seen = HashSet::new();
-    conversions
-        .iter()
-        .filter_map(|own| Some((text(own)?, own.converter)))
-        .filter(|own| seen.insert(own.clone()))
-        .collect()
+    conversions.iter().filter_map(with_converter).filter(|own| seen.insert(own.clone())).collect()
 }
 
 /// The reference that a name in [`Condition::expression`] stands for.

@@ -19,6 +19,7 @@ use crate::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, ListId, Q
 use crate::ir::display::Printer;
 use crate::ir::symbols::SymbolTable;
 use crate::library::ArithmeticOp;
+use crate::library::iso_time::IsoTime;
 use crate::library::search::Search;
 use crate::library::text::{lower_case, upper_case};
 use focus::Focus;
@@ -208,6 +209,10 @@ impl Subject<'_> {
         let (printer, judge) = (self.printer, Judge::new(self.printer));
         let Expr::Compare(op, a, b) = printer.query.expr(comparison) else { return None };
         let (op, other, text) = judge.order_of_text(op, a, b)?;
+        let is_in_where = self.usage == Usage::Join && focus::of(printer.query, comparison) == Focus::Outer;
+        if is_in_where && IsoTime::parse(text).is_some() {
+            return None;
+        }
         let reason = no_number(printer, (op, other, ConstantRef::String(text)), text, &[]);
         Some(format!("`{}` is never true: {reason}", printer.text(comparison)))
     }

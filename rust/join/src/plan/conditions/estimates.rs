@@ -174,7 +174,7 @@ impl<'e, 's> IntervalEvaluator<'e, 's> {
             summary.filter(|summary| summary.has_only(&[AtomicType::String, AtomicType::Untyped]))
         };
         if !matches!(op, CompareOp::Equal | CompareOp::NotEqual) {
-            // XPath 1.0 orders only numbers.
+            // XPath 1.0 does not order texts by their characters.
             let order = self.text_order(left, right).filter(|_| !matches!(query.expr(id), Expr::Compare(..)))?;
             return Some(
                 (order.has_nan && (self.inputs.admits_unknown || !truth))
@@ -221,6 +221,20 @@ impl<'e, 's> IntervalEvaluator<'e, 's> {
             Expr::Negate(a) => Interval::of(0.0).combined(ArithmeticOp::Subtract, self.number(a)),
             Expr::Call(Function::Number, list) => argument(list),
             Expr::Call(Function::Floor | Function::Ceiling | Function::Round, list) => argument(list).rounded(),
+            _ => Interval::ANY,
+        }
+    }
+
+    /// Encloses the ISO dates and times among the texts of an XPath 1.0 subexpression.
+    fn times(&self, id: ExprId) -> Interval {
+        let expression = &self.form.expression;
+        if let Some(summary) = self.projected(id).filter(|summary| summary.has_only(&[AtomicType::String])) {
+            return summary.interval;
+        }
+        let Expr::StringConstant(slot) = expression.query().expr(id) else { return Interval::ANY };
+        match (expression.input_at(slot), expression.literal(id)) {
+            (Some(input), _) => self.inputs.summaries[input].interval,
+            (_, Some((_, Constant::String(text)))) => Interval::of_text(text),
             _ => Interval::ANY,
         }
     }
@@ -371,6 +385,11 @@ impl<'e, 's> IntervalEvaluator<'e, 's> {
                         a.may_compare(wanted, b) || (a.has_nan && b.has_nan)
                     }
                     ([Type::String, Type::String], CompareOp::NotEqual) => true,
+                    ([Type::String, Type::String], _)
+                        if self.times(left).times_may_compare(wanted, self.times(right)) =>
+                    {
+                        true
+                    }
                     _ => {
                         (has_nan && truth == (op == CompareOp::NotEqual))
                             || self

@@ -4,11 +4,15 @@
 
 use crate::plan::patterns::verbatim::{typed_parts, verbatim_texts};
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp};
+use sardonyx_query::library::iso_time::{IsoTime, Notation};
 use sardonyx_query::library::xpath1_number::to_number;
 use sardonyx_query::library::{Atomic, AtomicType, cast};
 
 /// Arithmetic on integers up to this magnitude is exact in floating point.
 const MAX_EXACT: f64 = (1_u64 << 52) as f64;
+/// Dates and times that are three days apart are in the order of their instants, whatever their zones and notations.
+const NOTATION_MARGIN_US: f64 = 3.0 * 86_400e6;
+const TIMES_OF_DAY: u8 = 1 << Notation::LocalTime as u8 | 1 << Notation::ZonedTime as u8;
 
 /// Encloses a set of values. If none is ordered, `min` is greater than `max`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -20,6 +24,8 @@ pub(super) struct Interval {
     /// Whether a value may be other than an integer or, for a text, have more than digits and a sign.
     pub(super) has_non_integer: bool,
     pub(super) has_zone: bool,
+    /// For stored values, a bit for each notation of the ISO dates and times among them.
+    pub(super) notations: u8,
     /// For stored values, a bit for each type that a text can be cast to. `Double` stands for all numbers, `String` for
     /// unreadable texts, and `Untyped` for values about which nothing is known.
     pub(super) types: u32,
@@ -36,11 +42,17 @@ impl Interval {
         has_nan: false,
         has_non_integer: false,
         has_zone: false,
+        notations: 0,
         types: 0,
     };
     const NAN: Interval = Interval { has_nan: true, ..Interval::EMPTY };
-    pub(super) const ANY: Interval =
-        Interval { min: f64::NEG_INFINITY, max: f64::INFINITY, has_non_integer: true, ..Interval::NAN };
+    pub(super) const ANY: Interval = Interval {
+        min: f64::NEG_INFINITY,
+        max: f64::INFINITY,
+        has_non_integer: true,
+        notations: u8::MAX,
+        ..Interval::NAN
+    };
 
     pub(super) fn of(number: f64) -> Interval {
         if number.is_nan() { Interval::NAN } else { Interval::between(number, number) }
@@ -53,7 +65,10 @@ impl Interval {
     /// A number is parsed by the rules of both XPath and Rust, because counts and sums are stored in Rust's notation.
     pub(super) fn of_text(text: &str) -> Interval {
         let Ok(number) = text.trim().parse() else {
-            return Interval::of_temporal(text).unwrap_or(Interval { types: bit(AtomicType::String), ..Interval::NAN });
+            let cast =
+                Interval::of_temporal(text).unwrap_or(Interval { types: bit(AtomicType::String), ..Interval::NAN });
+            let Some(time) = IsoTime::parse(text) else { return cast };
+            return Interval { notations: 1 << time.notation as u8, ..cast.union(Interval::of(time.instant as f64)) };
         };
         Interval {
             has_non_integer: text.trim().parse::<i64>().is_err(),
@@ -111,6 +126,7 @@ impl Interval {
             has_nan: self.has_nan || other.has_nan,
             has_non_integer: self.has_non_integer || other.has_non_integer,
             has_zone: self.has_zone || other.has_zone,
+            notations: self.notations | other.notations,
             types: self.types | other.types,
         }
     }
@@ -165,6 +181,18 @@ impl Interval {
         let mut none = Interval { min: f64::INFINITY, max: f64::NEG_INFINITY, ..self.union(other) };
         none.has_non_integer |= op == ArithmeticOp::Divide;
         ends.into_iter().flatten().map(Interval::of).fold(none, Interval::union)
+    }
+
+    /// Whether the comparison holds, or is unknown, for some ISO date or time from each set of stored values.
+    pub(super) fn times_may_compare(self, op: CompareOp, other: Interval) -> bool {
+        let notations = self.notations | other.notations;
+        let margin = match notations {
+            _ if self.notations == 0 || other.notations == 0 => return false,
+            _ if notations.is_power_of_two() => 0.0,
+            _ if notations & TIMES_OF_DAY == 0 => NOTATION_MARGIN_US,
+            _ => return true,
+        };
+        Interval { min: self.min - margin, max: self.max + margin, ..self }.widened().may_compare(op, other.widened())
     }
 
     /// Whether the comparison holds for some number from each interval, ignoring NaN.

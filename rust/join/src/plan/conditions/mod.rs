@@ -183,7 +183,10 @@ impl Form {
 
     /// Returns the operands whose values may be unreadable, each with its conversion.
     pub(crate) fn conversions(&self) -> impl Iterator<Item = (OperandId, Conversion)> {
-        self.expression.conversions().into_iter().map(|(input, conversion)| (self.inputs[input].operand, conversion))
+        let compared = self.expression.compared_inputs().map(|inputs| inputs.map(|input| self.inputs[input].operand));
+        let compared = compared.flat_map(|operands| operands.map(|operand| (operand, Conversion::Compared(operands))));
+        let converted = self.expression.conversions().into_iter();
+        converted.map(|(input, conversion)| (self.inputs[input].operand, conversion)).chain(compared)
     }
 
     fn has_unindexed_constants(&self) -> bool {

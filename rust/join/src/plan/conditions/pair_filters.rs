@@ -14,8 +14,9 @@ use crate::plan::patterns::verbatim::{typed_parts, verbatim_texts};
 use sardonyx_document::{Document, Limits, parse_str, push_escaped_text};
 use sardonyx_index::matcher::{Inverted, Matches};
 use sardonyx_index::{SegmentBuilder, Snapshot};
-use sardonyx_query::ir::cells::{Axis, Expr, Function, NONE, NodeTest, PathStart, QueryBuilder, Step};
+use sardonyx_query::ir::cells::{Axis, Expr, ExprId, Function, NONE, NodeTest, PathStart, Query, QueryBuilder, Step};
 use sardonyx_query::library::AtomicType;
+use sardonyx_query::lint::join_conditions::ordered_texts;
 use sardonyx_query::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
 use sardonyx_query::syntax::xscl::ast::Reference;
 use std::sync::{Arc, OnceLock};
@@ -75,6 +76,38 @@ fn pair_document(references: &[ReferenceInput], values: &[&str], remaining: &mut
     xml.push_str("</p>");
     *remaining = remaining.checked_sub(DOCUMENT_COST + (xml.len() / PARSED_BYTES_PER_UNIT) as u64)?;
     parse_str(&xml, &Limits::default()).ok()
+}
+
+/// Copies a condition into `filter`, with `replacement` for each term that may order dates or times, which a filter
+/// cannot do. `filter` must begin with the cells of `condition`.
+fn without_times(condition: Query<'_>, filter: &mut QueryBuilder, id: ExprId, replacement: bool) -> ExprId {
+    let mut copy = |operand: ExprId, replacement: bool| without_times(condition, filter, operand, replacement);
+    let (function, arguments) = match condition.expr(id) {
+        Expr::And(a, b) => {
+            let both = Expr::And(copy(a, replacement), copy(b, replacement));
+            return filter.expr(both);
+        }
+        Expr::Or(a, b) => {
+            let either = Expr::Or(copy(a, replacement), copy(b, replacement));
+            return filter.expr(either);
+        }
+        Expr::Call(Function::Not, list) => {
+            (Function::Not, condition.list(list).map(|operand| copy(operand, !replacement)).collect())
+        }
+        _ if orders_texts(Query { root: id, ..condition }) => {
+            (if replacement { Function::True } else { Function::False }, Vec::new())
+        }
+        _ => return id,
+    };
+    let arguments = filter.list(&arguments);
+    filter.expr(Expr::Call(function, arguments))
+}
+
+fn orders_texts(term: Query<'_>) -> bool {
+    let mut cells = Vec::new();
+    let root = term.extract(&mut cells);
+    let term = Query { cells: &cells, root };
+    (0..=root).filter_map(|id| term.as_expr(id)).any(|expr| ordered_texts(term, expr).is_some())
 }
 
 #[derive(Debug)]
@@ -146,7 +179,8 @@ impl PairFilters {
         for (number, coordinates) in conditions.iter().enumerate() {
             let parsed = parser.parse(&self.texts[coordinates].0, &context, segment.symbols()).ok()?;
             let mut filter = QueryBuilder { cells: parsed.cells().to_vec(), constants: parsed.constants().to_vec() };
-            let arguments = filter.list(&[parsed.root]);
+            let relaxed = without_times(parsed.query(), &mut filter, parsed.root, true);
+            let arguments = filter.list(&[relaxed]);
             let truth = filter.expr(Expr::Call(Function::Boolean, arguments));
             let predicates = filter.list(&[truth]);
             let step = filter.step(Step { axis: Axis::Child, test: NodeTest::Any, predicates, next: NONE });

@@ -64,7 +64,7 @@ pub(crate) struct ProjectionSummary {
     /// A bit for each type. `Double` stands for all numbers but `xs:float`.
     types: u32,
     /// False and true count as 0 and 1.
-    interval: Interval,
+    pub(super) interval: Interval,
     /// The smallest and the largest hash of a text.
     pub(super) hashes: (Fingerprint, Fingerprint),
     pub(super) texts: Option<TextRange>,

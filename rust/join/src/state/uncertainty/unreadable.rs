@@ -16,6 +16,7 @@ use crate::plan::subscription::Subscription;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_query::eval::Evaluator;
+use sardonyx_query::library::iso_time::{IsoTime, Notation};
 use sardonyx_query::library::xpath1_number::to_number;
 use sardonyx_query::library::{AtomicType, parse_double};
 use sardonyx_query::lint::converter::Converter;
@@ -36,14 +37,6 @@ const MAX_TESTED: usize = 1024;
 const NOT_A_NUMBER: &str = "NaN";
 
 type OperandConversion = (OperandId, Conversion);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Misreading {
-    /// XPath 1.0 reads a date or a time as a number, so the query is at fault.
-    DateAsNumber,
-    /// Any other text that a conversion cannot read.
-    Unreadable,
-}
 
 #[derive(Debug)]
 struct LastWarning {
@@ -69,19 +62,11 @@ pub(crate) struct UnreadableValues {
     checked_count: usize,
     /// The value of `checked_count` when `conversions` was built.
     synced_at: usize,
-    warned: HashMap<(OperandConversion, Misreading), LastWarning, FixedState>,
-    /// The pending warnings, each with the id of its subscription.
-    pub(crate) unreported: Vec<(Misreading, Arc<str>)>,
-}
-
-/// Whether a text begins like `2026-05` or `13:30`.
-fn is_date(text: &str) -> bool {
-    let digits = |bytes: &[&u8]| bytes.iter().all(|byte| byte.is_ascii_digit());
-    match text.trim_start().as_bytes() {
-        [a, b, c, d, b'-', e, f, ..] => digits(&[a, b, c, d, e, f]),
-        [a, b, b':', c, d, ..] => digits(&[a, b, c, d]),
-        _ => false,
-    }
+    warned: HashMap<OperandConversion, LastWarning, FixedState>,
+    /// The notations of the dates and times that each [`Conversion::Compared`] has had.
+    notations: HashMap<[OperandId; 2], SmallVec<[Notation; 5]>, FixedState>,
+    /// The ids of the subscriptions with a pending warning.
+    pub(crate) unreported: Vec<Arc<str>>,
 }
 
 /// Whether a text is digits with at most one point among them, as most numbers are.
@@ -90,28 +75,39 @@ fn is_plain_number(text: &str) -> bool {
     others.next().is_none_or(|first| first == b'.' && text.len() > 1 && others.next().is_none())
 }
 
-fn misreading(conversion: Conversion, text: &str) -> Option<Misreading> {
-    let is_unreadable = match conversion {
+fn is_unreadable(conversion: Conversion, text: &str) -> bool {
+    match conversion {
+        Conversion::Compared(_) => false,
         Conversion::Computed { is_typed: false } => text == NOT_A_NUMBER,
         Conversion::Computed { is_typed: true } => {
             typed_parts(text).is_none_or(|(kind, text)| kind.is_numeric() && text == NOT_A_NUMBER)
         }
         Conversion::Texts { is_typed, converter, expected } => {
             let is_text = |(kind, _): &(AtomicType, &str)| matches!(kind, AtomicType::Untyped | AtomicType::String);
-            let text = if is_typed { typed_parts(text).filter(is_text)?.1 } else { text };
+            let text = if is_typed { typed_parts(text).filter(is_text).map(|(_, text)| text) } else { Some(text) };
+            let Some(text) = text else { return false };
             match converter {
                 _ if text.is_empty() => expected < ExpectedTexts::Empty,
-                Some(Converter::XPath1) if is_plain_number(text) => false,
+                Some(Converter::XPath1 | Converter::Ordered) if is_plain_number(text) => false,
                 _ if text.trim().is_empty() => expected < ExpectedTexts::Blank,
-                Some(Converter::XPath1) if is_date(text) => return Some(Misreading::DateAsNumber),
-                Some(Converter::XPath1) if expected < ExpectedTexts::Words => to_number(text).is_nan(),
+                Some(Converter::Ordered) if IsoTime::parse(text).is_some() => false,
+                Some(Converter::XPath1 | Converter::Ordered) if expected < ExpectedTexts::Words => {
+                    to_number(text).is_nan()
+                }
                 Some(Converter::Number) if expected < ExpectedTexts::Words => parse_double(text).is_none(),
                 Some(converter) => converter.fault(text, Evaluator::without_document(0).document()).is_some(),
                 None => false,
             }
         }
-    };
-    is_unreadable.then_some(Misreading::Unreadable)
+    }
+}
+
+/// Adds a notation to the `seen` ones, and returns whether it is comparable with all of them.
+fn add_comparable(seen: &mut SmallVec<[Notation; 5]>, notation: Notation) -> bool {
+    if !seen.contains(&notation) {
+        seen.push(notation);
+    }
+    seen.iter().all(|other| notation.is_comparable_with(*other))
 }
 
 /// Given an operand of the partial matches of `step`, returns the operand that its value is copied from. Returns `None`
@@ -179,14 +175,17 @@ impl UnreadableValues {
             self.sync_with(population);
         }
         let Some(conversions) = self.conversions.get(&value.operand) else { return };
-        let found = conversions.iter().filter_map(|conversion| {
-            let found = verbatim_texts(&value.value).find_map(|text| misreading(*conversion, text));
-            found.map(|misreading| (*conversion, misreading))
+        let found = conversions.iter().copied().filter(|conversion| {
+            verbatim_texts(&value.value).any(|text| match conversion {
+                Conversion::Compared(operands) => IsoTime::parse(text)
+                    .is_some_and(|time| !add_comparable(self.notations.entry(*operands).or_default(), time.notation)),
+                _ => is_unreadable(*conversion, text),
+            })
         });
-        for (conversion, misreading) in found.collect::<Vec<_>>() {
+        for conversion in found.collect::<Vec<_>>() {
             let conversion = (value.operand, conversion);
-            self.renew_warning(population, conversion, misreading, time);
-            let Some(last) = self.warned.get_mut(&(conversion, misreading)) else { continue };
+            self.renew_warning(population, conversion, time);
+            let Some(last) = self.warned.get_mut(&conversion) else { continue };
             if last.tested.len() == MAX_TESTED {
                 last.tested.clear();
             }
@@ -206,7 +205,7 @@ impl UnreadableValues {
                     .find(id)
                     .is_some_and(|subscription| warns_all || accepts(population, subscription, witness, value))
             });
-            self.unreported.extend(affected.map(|id| (misreading, id)));
+            self.unreported.extend(affected);
         }
     }
 
@@ -228,19 +227,14 @@ impl UnreadableValues {
                 SourceKind::StepGroup { .. } => open.extend(source.grouped_steps.values().filter_map(origin)),
             }
         }
-        self.warned.retain(|((operand, _), _), _| self.conversions.contains_key(operand));
+        self.warned.retain(|(operand, _), _| self.conversions.contains_key(operand));
+        self.notations.retain(|operands, _| operands.iter().any(|operand| self.conversions.contains_key(operand)));
     }
 
     /// Lists the subscriptions that apply a conversion, if a further warning is due.
-    fn renew_warning(
-        &mut self,
-        population: &Population,
-        conversion: OperandConversion,
-        misreading: Misreading,
-        time: i64,
-    ) {
-        if let Some(last) = self.warned.get(&(conversion, misreading)) {
-            let is_due = misreading == Misreading::Unreadable && time >= last.time.saturating_add(WARNING_INTERVAL_US);
+    fn renew_warning(&mut self, population: &Population, conversion: OperandConversion, time: i64) {
+        if let Some(last) = self.warned.get(&conversion) {
+            let is_due = time >= last.time.saturating_add(WARNING_INTERVAL_US);
             let is_paid = self.checked_count - last.checked_count >= population.len() / SUBSCRIPTIONS_PER_VALUE;
             if !is_paid || (!is_due && last.version == population.version()) {
                 return;
@@ -260,7 +254,7 @@ impl UnreadableValues {
         let unwarned = converting.map(|(_, subscription)| subscription.id.clone()).collect();
         let (version, checked_count) = (population.version(), self.checked_count);
         self.warned.insert(
-            (conversion, misreading),
+            conversion,
             LastWarning { time, version, checked_count, unwarned, test_count: 0, tested: HashSet::default() },
         );
     }

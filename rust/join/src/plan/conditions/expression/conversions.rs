@@ -6,10 +6,12 @@
 //! answer.
 
 use super::{Expression, InputOrigin};
+use crate::plan::parts::OperandId;
 
 use sardonyx_query::ir::cells::{CompareOp, Constant, Expr, ExprId, Function, Type};
 use sardonyx_query::library::{AtomicType, Returns};
 use sardonyx_query::lint::converter::Converter;
+use sardonyx_query::lint::join_conditions::ordered_texts;
 use sardonyx_query::syntax::xscl::ast::Reference;
 
 const TO_DOUBLE: Converter = Converter::Cast(AtomicType::Double);
@@ -34,6 +36,9 @@ pub(crate) enum Conversion {
     /// The condition converts the input's texts. If the converter is not known, only blank texts are known to be
     /// unreadable.
     Texts { is_typed: bool, converter: Option<Converter>, expected: ExpectedTexts },
+    /// The condition orders the texts of two operands, of which the input is one. Dates and times in different
+    /// notations may then have no known order.
+    Compared([OperandId; 2]),
 }
 
 /// An input that a subexpression reads, possibly through string functions.
@@ -76,6 +81,15 @@ impl Expression {
         converted.chain(computed).filter(|(input, _)| expected_of(*input) != ExpectedTexts::Anything).collect()
     }
 
+    /// The positions of each two inputs whose unchanged texts are ordered against each other.
+    pub(crate) fn compared_inputs(&self) -> impl Iterator<Item = [usize; 2]> {
+        let query = self.query();
+        let unchanged = |id: ExprId| self.text_input(id).filter(|read| !read.is_changed).map(|read| read.input);
+        let comparisons =
+            (0..self.cells.len() as ExprId).filter_map(move |id| ordered_texts(query, query.as_expr(id)?));
+        comparisons.filter_map(move |[a, b]| Some([unchanged(a)?, unchanged(b)?]))
+    }
+
     /// Calls `add` with each operand that `expr` converts, the converter, and the texts that `expr` itself tolerates.
     fn visit_conversions(&self, expr: Expr, add: &mut impl FnMut(ExprId, Option<Converter>, ExpectedTexts)) {
         use Function::{Ceiling, Floor, Number, Round};
@@ -89,6 +103,9 @@ impl Expression {
             // A blank or a word differs from every number.
             Expr::Compare(CompareOp::Equal | CompareOp::NotEqual, a, b) => {
                 add_all(&[a, b], Converter::XPath1, ExpectedTexts::Words);
+            }
+            Expr::Compare(_, a, b) if ordered_texts(query, expr).is_some() => {
+                add_all(&[a, b], Converter::Ordered, ExpectedTexts::Nothing);
             }
             Expr::Compare(_, a, b) | Expr::Arithmetic(_, a, b) => {
                 add_all(&[a, b], Converter::XPath1, ExpectedTexts::Nothing)

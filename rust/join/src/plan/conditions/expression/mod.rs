@@ -220,8 +220,10 @@ impl Expression {
             evaluator: Evaluator::without_document(0),
             remaining,
             error: None,
+            unknown: Vec::new(),
         };
         evaluation.evaluator.quote_values();
+        evaluation.evaluator.order_times();
         for InputSlot { slot, input } in &self.scalars {
             let text = verbatim_texts(values[*input]).next().unwrap_or_default();
             let constant = &mut evaluation.constants[*slot as usize];
@@ -238,6 +240,9 @@ impl Expression {
         for Existential { comparison, sets, result } in &self.existentials {
             let holds = evaluation.holds_for_any(*comparison, sets, values)?;
             evaluation.constants[*result as usize] = ConstantRef::Number(f64::from(holds));
+            if let Some(error) = evaluation.error.take().filter(|_| !holds) {
+                evaluation.unknown.push((*result, error));
+            }
         }
         Some(evaluation)
     }
@@ -252,6 +257,8 @@ pub(super) struct Evaluation<'r> {
     remaining: &'r mut u64,
     /// The first dynamic error since the caller last took this field.
     pub(super) error: Option<Arc<str>>,
+    /// The slots of the existential comparisons that an error has left unknown, each with that error.
+    unknown: Vec<(u32, Arc<str>)>,
 }
 
 impl<'r> Evaluation<'r> {
@@ -282,7 +289,21 @@ impl<'r> Evaluation<'r> {
         self.evaluator.bind(slot, value);
     }
 
+    /// If the result depends on an unknown existential comparison, it is false, and `error` says why.
     pub(super) fn truth(&mut self, expr: ExprId) -> Option<bool> {
+        let Some((slot, error)) = self.unknown.pop() else { return self.known_truth(expr) };
+        self.constants[slot as usize] = ConstantRef::Number(1.0);
+        let if_true = self.truth(expr)?;
+        self.constants[slot as usize] = ConstantRef::Number(0.0);
+        let if_false = self.truth(expr)?;
+        if if_true != if_false {
+            self.error.get_or_insert_with(|| error.clone());
+        }
+        self.unknown.push((slot, error));
+        Some(if_true && if_false)
+    }
+
+    fn known_truth(&mut self, expr: ExprId) -> Option<bool> {
         Some(match self.value(expr)? {
             Value::Boolean(holds) => holds,
             Value::Number(number) => number != 0.0 && !number.is_nan(),
