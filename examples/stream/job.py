@@ -90,8 +90,6 @@ each = match_each_batch(
     write_joined=write_joined,
     stream="topic",
     joins=JOINS,
-    with_kind=True,
-    with_uncertainty=True,
     allow_empty_subscriptions=True,  # a Delta table is never half written, so an empty one is meant
     on_batch=report,  # with it, `matched` is cached for the three sinks
 )

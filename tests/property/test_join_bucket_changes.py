@@ -8,8 +8,6 @@ import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx import Document, JoinSettings, Subscription
-from sardonyx.spark.joins.timestamps import EventTimes
-from sardonyx.system.storage import LocalFolder
 from tests.property.profiles import PAIRS, SEED, few_or
 from tests.support.drivers.join_buckets import Cluster, Oracle
 from tests.support.generators.mixed_joins import START, replayed_stream
@@ -121,14 +119,16 @@ def test_repairs_wait_for_a_batch_with_a_readable_document(tmp_path):
     assert sorted(row[4:] for row in found.elements()) == sorted((f"order{n + 15}", f"ship{n}") for n in range(15))
 
 
-def test_a_null_among_timestamps_is_a_dead_letter_and_moves_no_watermark(tmp_path):
+def test_a_null_among_the_timestamps_of_a_table_is_a_dead_letter_and_moves_no_watermark(tmp_path):
     cluster = Cluster(tmp_path, JoinSettings(timestamps={"D": "/*/@at"}), 3)
     cluster.change(joins(on("k")))
+    cluster.has_arrival = False
+    unread = Document("no join reads it", "<memo/>", "S")
     null, says = Document("null", "<ship><k>1</k></ship>", "S"), Document("says", f'<a at="{START.isoformat()}"/>', "D")
-    for batch in ([*documents("order", 0), null, says], [null]):
+    for batch in ([*documents("order", 0), null, says], [null, unread]):
         (letter,) = cluster.publish(batch).elements()
         assert letter[:3] == ("null", None, "timestamp")
-        assert "document 'null'" in letter[3]
+        assert "no time of arrival" in letter[3]
     assert [row[4:] for row in cluster.publish(documents("ship", 1)[:1])] == [("order0", "ship0")]
 
 
@@ -137,19 +137,3 @@ def test_a_column_that_is_null_throughout_means_the_time_of_arrival(tmp_path):
     cluster.change(joins(on("k").replace("JOIN", "FOLLOWED BY")))
     assert not cluster.publish(documents("order", None))
     assert Counter(row[4][:5] for row in cluster.publish(documents("ship", None))) == {"order": 30}
-
-
-def test_a_stream_remembers_its_timestamps_and_warns_of_a_watermark_that_does_not_fit(tmp_path, caplog):
-    times = EventTimes(LocalFolder(tmp_path), 0)
-    times.note(0, has_dated=False, has_undated=True)
-    times.note(1, has_dated=False, has_undated=True)
-    (warning,) = caplog.messages
-    assert warning.startswith("batch 0 has undated documents")
-    times.note(2, has_dated=True, has_undated=False)
-    assert "From batch 0 on, documents without a timestamp took the current time" in caplog.text
-    restarted = EventTimes(LocalFolder(tmp_path), 5)
-    assert [restarted.was_dated(batch_id) for batch_id in (2, 3)] == [False, True]
-    for batch_id in (3, 4):
-        restarted.note(batch_id, has_dated=True, has_undated=False)
-    assert caplog.text.count("lateness has grown") == 1
-    assert caplog.text.count("first timestamps") == 1

@@ -550,7 +550,7 @@ def test_a_chain_keeps_the_uncertainty_of_its_first_step(tmp_path, batches):
     for batch in [given] if batches == 1 else [given[:3], given[3:]]:
         found = both.publish(batch)
     assert found.total() == 1
-    assert sum(bool(report["uncertain"]) for report in both.cluster.reports) == 1
+    assert [row["uncertainty"] for row in both.cluster.rows] == ["unread_input"]
 
 
 @pytest.mark.parametrize("moves", [False, True])

@@ -79,7 +79,6 @@ def test_buckets_go_on(folder: Path, least: tuple[int, int]) -> None:
     oracle, cluster = Oracle(SETTINGS), Cluster(folder / "buckets", SETTINGS, BUCKETS)
     cluster.saved, stores = pickle.loads((folder / "stores.pickle").read_bytes())
     cluster.stores.update({label: MapState(store) for label, store in stores.items()})
-    cluster.was_dated = True
     oracle.change(subscriptions)
     oracle.publish(documents[:BEFORE])
     steps = [(subscriptions, documents[BEFORE:][:2]), ([*subscriptions[9:], NEWCOMER], documents[BEFORE:][2:])]

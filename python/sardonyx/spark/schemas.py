@@ -13,7 +13,6 @@ __all__ = [
     "FILE_PATH",
     "JOINED",
     "JOINED_IN_FULL",
-    "JOINED_WITH_KIND",
     "KIND_AND_DUE",
     "MATCHES",
     "POSITION_ID",
@@ -110,14 +109,11 @@ in `document_id`; and documents that could not be joined, with the `error`, whic
 KIND_AND_DUE = _struct(("kind", _STRING), ("due", types.TimestampType()))
 """`Notification.kind` and `Notification.due`; both are null in a row with an `error`."""
 
-JOINED_WITH_KIND = StructType([*JOINED, *KIND_AND_DUE])
-"""The rows that joins give where subscriptions have deadlines."""
-
 UNCERTAINTY = _struct(("uncertainty", _STRING))
-"""`Notification.uncertainty`: why a notification may be false, or null. Rows have it only if it is asked for."""
+"""`Notification.uncertainty`: why a notification may be false, or null."""
 
-JOINED_IN_FULL = StructType([*JOINED_WITH_KIND, *UNCERTAINTY])
-"""The rows of joins with all optional columns."""
+JOINED_IN_FULL = StructType([*JOINED, *KIND_AND_DUE, *UNCERTAINTY])
+"""The rows of joins with all their columns. A pipeline that has no join writes only those of `JOINED`."""
 
 WITNESSES = _struct(("timestamp_us", _LONG), ("witnesses", BinaryType()), ("errors", _UNDECIDED))
 """What a document has to join with, as the core writes it, and what went wrong on the way."""

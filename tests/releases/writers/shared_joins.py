@@ -288,7 +288,6 @@ def restored_buckets(folder: Path) -> Any:
     cluster = Cluster(folder, SETTINGS.joins, BUCKETS)
     cluster.saved, stores = pickle.loads((folder / "stores.pickle").read_bytes())
     cluster.stores.update({label: MapState(store) for label, store in stores.items()})
-    cluster.was_dated = True
     return cluster
 
 

@@ -73,7 +73,7 @@ print(json.dumps({
     "small": [[row.id, str(row.a)] for row in notification_rows(matched, "small").orderBy("id").collect()],
     "large": [[row.id, row.result] for row in notification_rows(matched, "large").orderBy("id", "result").collect()],
     "joined": join(documents.selectExpr("id", "replace(payload, '3', '2') AS payload"), [follows],
-                   payload="payload", document_id="id").where("error IS NULL").count(),
+                   payload="payload", document_id="id", timestamp="id").where("error IS NULL").count(),
     "silent": [row.document_id for row in join(beats, [silent], payload="payload", document_id="id", timestamp="time",
                until=datetime(1970, 1, 2, tzinfo=UTC)).orderBy("due").collect()],
     "errors": [row.id for row in dead_letter_rows(matched, "large").orderBy("id").collect()],

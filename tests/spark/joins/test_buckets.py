@@ -88,6 +88,7 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, mo
     )
     names = {"source": "in", "subscriptions": "s.json", "sink": "out", "checkpoint": "state"}
     places, reports = {name: str(tmp_path / place) for name, place in names.items()}, []
+    places["source"] = {"path": places["source"], "timestamp": "modificationTime"}
     drop(tmp_path / "in", "order", "<order><id>1</id></order>")
     drop(tmp_path / "in", "bad", "<")
     with pytest.raises(SettingsError, match="needs RocksDB"):

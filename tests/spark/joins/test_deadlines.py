@@ -13,6 +13,7 @@ import pyarrow.parquet as pq
 import pytest
 
 pytest.importorskip("pyspark")
+from pyspark.errors import StreamingQueryException
 from pyspark.sql import functions as sf
 
 from sardonyx import Document, JoinSettings, Subscription
@@ -22,6 +23,7 @@ from sardonyx.model import to_microseconds
 from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.portability import SPARK
+from sardonyx.spark.schemas import JOINED, JOINED_IN_FULL
 from tests.spark.joins.deadline_support import COLUMNS, SCHEMA, SETTINGS, collected
 from tests.spark.spark_support import configured, drop, wait_until
 from tests.support.drivers.join_buckets import Oracle, table_of
@@ -48,6 +50,8 @@ def documents(name, ids, milliseconds):
 
 
 ORDERS, SHIPS = documents("order", range(8), 0), documents("ship", range(5), 500)
+DOUBTFUL = documents("ship", [0], -1) + ORDERS[:1]
+"""A reply just before its request marks the absence."""
 
 
 def add_files(folder, *batches):
@@ -129,14 +133,35 @@ def test_a_stream_that_cannot_run_without_documents_says_so_when_it_gets_a_deadl
         add_files(tmp_path / "in", batch)
         each = match_each_batch(
             tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS,
-            write_joined=lambda joined, _: columns.append(joined.columns),
+            timestamp=sf.timestamp_micros("timestamp"), write_joined=lambda joined, _: columns.append(joined.columns),
         )  # fmt: skip
         source = spark.readStream.schema(SCHEMA).parquet(str(tmp_path / "in"))
         writer = each.attach(source) if columns else source.writeStream.foreachBatch(each)
         writer.trigger(availableNow=True).start(checkpointLocation=f"file:{tmp_path}/state").awaitTermination()
     assert "cannot run a batch without documents" in caplog.text
-    assert "with_kind=True" in caplog.text
-    assert columns[0] == columns[1]
+    assert columns[0] == columns[1] == JOINED_IN_FULL.names
+
+
+def test_a_stream_of_files_needs_a_time_and_an_older_checkpoint_keeps_its_columns(spark, tmp_path, caplog):
+    def run(**options):
+        each = match_each_batch(
+            lambda: (1, SUBSCRIPTIONS[:1]), tmp_path / "state", lambda *_: None, **COLUMNS, **options,
+            write_joined=lambda joined, _: columns.append(joined.columns[len(JOINED) :]),
+        )  # fmt: skip
+        source = spark.readStream.schema(SCHEMA).parquet(str(tmp_path / "in"))
+        each.attach(source).trigger(availableNow=True).start().awaitTermination()
+
+    columns, dated = [], {"timestamp": sf.timestamp_micros("timestamp")}
+    add_files(tmp_path / "in", DOUBTFUL)
+    with pytest.raises(StreamingQueryException, match="files and tables have no time of arrival"):
+        run()
+    run(**dated)
+    record = json.loads((file := tmp_path / "state" / "sardonyx-stream.json").read_text())
+    file.write_text(json.dumps({name: record[name] for name in record.keys() - {"format", "with_uncertainty"}}))
+    add_files(tmp_path / "in", documents("order", [1], 600_000))
+    run(**dated)
+    assert caplog.text.count("in rows without the column uncertainty: 1") == 1
+    assert columns == [["kind", "due", "uncertainty"], ["kind", "due"]]
 
 
 def test_a_stream_joins_what_a_stateful_operator_gives_without_input_and_may_turn_its_joins_off(spark, tmp_path):
@@ -303,28 +328,33 @@ def test_a_source_that_does_not_show_its_backlog_is_warned_of_once(spark, tmp_pa
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
 def test_uncertain_rows_of_a_table_are_marked_or_warned_of(spark, tmp_path, caplog, joins_on):
-    add_files(tmp_path / "in", ORDERS[:2] + documents("ship", [0], 0))
+    add_files(tmp_path / "in", DOUBTFUL + ORDERS[1:2])
     frame = spark.read.schema(SCHEMA).parquet(str(tmp_path / "in"))
     given = {**COLUMNS, "timestamp": sf.timestamp_micros("timestamp"), "until": START + timedelta(hours=1)}
-    marked = join(frame, SUBSCRIPTIONS[:1], **given, joins_on=joins_on, with_uncertainty=True)
+    marked = join(frame, SUBSCRIPTIONS[:1], **given, joins_on=joins_on)
     assert {row.document_id: row.uncertainty for row in marked.collect()} == {"order0": "tie", "order1": None}
-    assert "timestamps have decided" not in caplog.text
-    assert join(frame, SUBSCRIPTIONS[:1], **given, joins_on=joins_on).columns == marked.columns[:-1]
-    assert "timestamps have decided: 1" in caplog.text
+    assert "may be false" not in caplog.text
+    unmarked = join(frame, SUBSCRIPTIONS[:1], **given, joins_on=joins_on, with_uncertainty=False)
+    assert unmarked.columns == marked.columns[:-1]
+    assert "in rows without the column uncertainty: 1" in caplog.text
 
 
-def test_a_running_pipeline_keeps_its_columns_and_warns_until_uncertainty_is_asked_for(spark, tmp_path, caplog):
+@pytest.mark.parametrize(
+    ("first", "marks"),
+    [({"with_uncertainty": False}, [None, "tie"]), ({"fields": {"uncertainty": ["/*/n", "int"]}}, [None, None])],
+    ids=["gains the column", "had a field of its name"],
+)
+def test_the_sink_of_a_running_pipeline_keeps_working_and_shows_each_doubt(spark, tmp_path, caplog, first, marks):
     drop(tmp_path, "s.json", json.dumps([{"id": "unshipped", "query": QUERIES["unshipped"], "language": "xscl"}]))
     source = {"path": f"{tmp_path}/in", "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}
     places = {"subscriptions": f"{tmp_path}/s.json", "sink": f"{tmp_path}/out", "checkpoint": f"{tmp_path}/state"}
-    for number, is_asked in enumerate([False, True]):
-        tied = [*documents("order", [number], 9000 * number), *documents("ship", [number], 9000 * number)]
-        add_files(tmp_path / "in", tied + documents("later", [number], 9000 * number + 5000))
-        settings = PipelineSettings(source=source, **places, fields={"n": "/*/n"}, with_uncertainty=is_asked)
-        run_pipeline(settings, spark=spark)
-        results = read_results(spark, tmp_path / "out")
-        assert ("uncertainty" in results.columns, caplog.text.count("timestamps have decided")) == (is_asked, 1)
-    assert {row.document_id: row.uncertainty for row in results.collect()} == {"order0": None, "order1": "tie"}
+    for number, options in enumerate([first, {}]):
+        start_ms = 900_000 * number
+        tied = [*documents("ship", [number], start_ms - 1), *documents("order", [number], start_ms)]
+        add_files(tmp_path / "in", tied + documents("ship", [9], start_ms + 500_000))
+        run_pipeline(PipelineSettings(source=source, **places, **{"fields": {"n": "/*/n"}} | options), spark=spark)
+    assert [row.uncertainty for row in read_results(spark, tmp_path / "out").orderBy("document_id").collect()] == marks
+    assert caplog.text.count("in rows without the column uncertainty: 1") == marks.count(None)
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])

@@ -8,9 +8,13 @@ import os
 import pytest
 
 pytest.importorskip("pyspark")
+from sardonyx import Broker
+from sardonyx.errors import SettingsError
+from sardonyx.generations import publish_generation
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.pipeline.advice import JoinAdvice
+from sardonyx.spark.pipeline.times import time_source
 from tests.spark.spark_support import configured, drop, source_documents
 
 JOIN = {"id": "j", "language": "xscl", "query": "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"}
@@ -27,11 +31,52 @@ def run(spark, folder, source, **changes) -> list[tuple]:
 
 
 @pytest.mark.parametrize("joins", [DECLARED, {}])
-def test_records_join_by_their_own_time_or_a_warning_says_why_not(spark, tmp_path, caplog, joins):
+def test_records_join_by_their_own_time_or_a_warning_says_that_they_share_one(spark, tmp_path, caplog, joins):
     drop(tmp_path / "in", "dump.xml", f"<all>{ORDER}{SHIP}</all>")
-    rows = run(spark, tmp_path, {"record": "order|ship", "stream": "shop"}, joins=joins)
-    assert rows == ([(["dump.xml#0", "dump.xml#1"], None)] if joins else [])
+    rows = run(
+        spark, tmp_path, {"record": "order|ship", "stream": "shop", "timestamp": "modificationTime"}, joins=joins
+    )
+    assert rows == [(["dump.xml#0", "dump.xml#1"], None)]
     assert ("share the modification time" in caplog.text) == (not joins)
+
+
+@pytest.mark.parametrize("is_stream", [False, True])
+def test_a_join_over_files_without_a_time_is_refused_before_any_work(spark, tmp_path, is_stream):
+    drop(tmp_path / "in", "order.xml", ORDER)
+    with pytest.raises(SettingsError, match=r"no time of arrival.*set source\.timestamp to modificationTime"):
+        run(spark, tmp_path, {}, checkpoint=f"{tmp_path}/state" if is_stream else None)
+    assert not [*tmp_path.glob("out"), *tmp_path.glob("state/offsets/*")]
+
+
+@pytest.mark.parametrize(
+    ("source", "joins", "fault"),
+    [
+        ({"format": "kafka"}, {}, None),
+        ({"format": "kinesis"}, {}, None),
+        ({"format": "delta"}, {}, "name it in source.timestamp; current_timestamp()"),
+        ({"format": "delta", "timestamp": "sent"}, {}, None),
+        ({"stream": "shop"}, DECLARED, None),
+        ({"stream_column": "path"}, DECLARED, None),
+        ({}, DECLARED, "names 'shop', but the documents have no stream"),
+        ({"stream": "news"}, DECLARED, "have the stream 'news'"),
+    ],
+)
+def test_which_sources_have_a_time(source, joins, fault):
+    found = time_source(PipelineSettings(source=source, subscriptions="", joins=joins, checkpoint="state")).fault
+    assert found is None if fault is None else fault in found
+
+
+def test_documents_need_no_time_if_no_join_reads_their_stream(tmp_path):
+    broker = Broker()
+    broker.register("j", JOIN["query"], language="xscl", stream="shop")
+    generation = publish_generation(broker, tmp_path)
+
+    def check(stream):
+        time_source(PipelineSettings(source={"path": "in", "stream": stream}, subscriptions="")).check(generation)
+
+    check("news")
+    with pytest.raises(SettingsError, match="no time of arrival"):
+        check("shop")
 
 
 def test_late_files_are_explained(spark, tmp_path, caplog):
@@ -46,7 +91,9 @@ def test_late_files_are_explained(spark, tmp_path, caplog):
     assert "joins.lateness" in warning
 
 
-@pytest.mark.parametrize(("timestamp", "undated"), [(None, {"shop"}), ("timestamp_seconds(length)", set())])
+@pytest.mark.parametrize(
+    ("timestamp", "undated"), [("modificationTime", {"shop"}), ("timestamp_seconds(length)", set())]
+)
 def test_a_declared_xpath_replaces_only_the_time_of_the_file_and_only_in_its_stream(
     spark, tmp_path, timestamp, undated
 ):

@@ -7,6 +7,7 @@ from pyspark.sql import SparkSession
 from pyspark.sql.functions import lit
 
 from sardonyx import JoinSettings, Subscription
+from sardonyx.errors import SettingsError
 from sardonyx.spark import join
 
 SOON = Subscription("soon", "/on->a[@k->x] FOLLOWED BY{x = y, 5 min} /off[@k->y]", "xscl", ignore_namespaces=True)
@@ -40,7 +41,10 @@ def test_local_times_pair_in_their_zone_or_get_one_warning(spark: SparkSession, 
     assert (found.count(), caplog.text.count("has no time zone")) == ((1, 0) if time_zone else (0, 1))
 
 
-def test_declared_timestamps_without_a_stream_get_a_warning(spark: SparkSession, caplog) -> None:
-    frame = spark.createDataFrame([("on", "<on k='1' at='2026-05-04'/>")], "id string, xml string")
-    join(frame, [SOON], payload="xml", document_id="id", joins=JoinSettings(timestamps={"lab": "/*/@at"}))
-    assert caplog.text.count("JoinSettings.timestamps is not used") == 1
+def test_a_table_without_a_time_is_refused(spark: SparkSession) -> None:
+    frame = spark.sql("SELECT 'on' AS id, '<on k=\"1\"/>' AS xml")
+    for timestamp in (None, lit(None)):
+        with pytest.raises(SettingsError, match="no time of arrival"):
+            join(frame, [SOON], payload="xml", document_id="id", timestamp=timestamp)
+    with pytest.raises(SettingsError, match=r"stream=lit\('lab'\)"):
+        join(frame, [SOON], payload="xml", document_id="id", joins=JoinSettings(timestamps={"lab": "/*/@at"}))

@@ -39,6 +39,7 @@ def test_a_join_finds_partners_in_other_ranges_and_in_envelopes(spark, tmp_path,
     query = "/cap:alert[cap:identifier->a] JOIN{a = b, INF} /cap:alert[cap:identifier->b]"
     drop(tmp_path, "s.jsonl", json.dumps({"subscription_id": "twice", "query": query, "language": "xscl"}))
     source = {"path": f"{tmp_path}/in", "record": "/all/*", "record_ids": "offset", "profile": "cap"}
+    source["timestamp"] = "modificationTime"
     places = {"subscriptions": f"{tmp_path}/s.jsonl", "sink": f"{tmp_path}/out"}
     settings = PipelineSettings(source=source, **places, checkpoint=f"{tmp_path}/state" if is_stream else None)
     with configured(spark, SMALL_TASKS):

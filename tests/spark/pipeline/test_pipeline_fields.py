@@ -159,7 +159,8 @@ def test_a_stream_with_joins_can_gain_a_field_but_not_change_a_type(spark, tmp_p
 
     def run(name, fields):
         drop(tmp_path / "in", name, f"<{name} n='7'/>")
-        run_pipeline(settings(tmp_path, fields=fields, checkpoint=str(tmp_path / "state")), spark=spark)
+        source = {"path": str(tmp_path / "in"), "timestamp": "modificationTime"}
+        run_pipeline(settings(tmp_path, source=source, fields=fields, checkpoint=str(tmp_path / "state")), spark=spark)
 
     run("a", {"name": "name(/*)"})
     run("b", {"n": ["/*/@n", "int"]})

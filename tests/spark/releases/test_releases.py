@@ -44,9 +44,10 @@ def folder(request, tmp_path):
     return tmp_path
 
 
-def settings(folder, checkpoint="checkpoint") -> PipelineSettings:
-    names = {"source": "in", "subscriptions": "subscriptions.jsonl", "sink": "out", "checkpoint": checkpoint}
-    return PipelineSettings(**{setting: str(folder / name) for setting, name in names.items()})
+def settings(folder, checkpoint="checkpoint", timestamp="modificationTime") -> PipelineSettings:
+    names = {"subscriptions": "subscriptions.jsonl", "sink": "out", "checkpoint": checkpoint}
+    source = {"path": str(folder / "in"), "timestamp": timestamp}
+    return PipelineSettings(source=source, **{setting: str(folder / name) for setting, name in names.items()})
 
 
 def published(broker, texts, first=0) -> Counter:
@@ -77,6 +78,8 @@ def test_a_stream_resumes_with_its_open_joins_and_its_uncommitted_batch(spark, f
     (folder / "subscriptions.jsonl").write_text(SUBSCRIPTIONS + '{"subscription_id": "new", "query": "/*"}\n')
     broker.register("new", "/*")
     expected += published(broker, LATER, len(DOCUMENTS))
+    with pytest.raises(SettingsError, match=r"set source\.timestamp to modificationTime"):
+        run_pipeline(settings(folder, timestamp=None), spark=spark)
     reports = []
     run_pipeline(settings(folder), reports.append, spark)
     assert [(report.batch_id, report.counts["joined"]) for report in reports] == [(3, 1), (4, 6)]

@@ -115,7 +115,7 @@ def test_the_size_of_the_state_is_reported_a_batch_before_the_hold_ends(spark_wi
     match = spark.match_each_batch(
         lambda: (1, [{"subscription_id": "s", "query": UNSHIPPED, "language": "xscl"}]), tmp_path, lambda *_: None,
         payload="xml", document_id="id", timestamp="sent", write_joined=lambda joined, _: rows.extend(joined.collect()),
-        joins=JoinSettings(state_bytes=400_000), with_uncertainty=True,
+        joins=JoinSettings(state_bytes=400_000),
     )  # fmt: skip
     xml = "concat('<order><id>', id, '</id>', repeat('x', 10000), '</order>') AS xml"
     with patch.object(Backlog, "progress", return_value=[InputProgress(None, None)]):

@@ -11,6 +11,7 @@ import pytest
 pytest.importorskip("pyspark")
 from click.testing import CliRunner
 from pyspark.errors import StreamingQueryException
+from pyspark.sql import functions as sf
 
 from sardonyx.cli import codes, main
 from sardonyx.errors import GenerationError, JoinStateError, SettingsError
@@ -28,7 +29,10 @@ COLUMNS = {"payload": "value", "document_id": "value"}
 
 def settings(folder, **changes) -> PipelineSettings:
     names = {"source": "in", "subscriptions": "s.jsonl", "sink": "out", "checkpoint": "state"}
-    return PipelineSettings(**{setting: str(folder / name) for setting, name in names.items()} | changes)
+    given = {setting: str(folder / name) for setting, name in names.items()} | changes
+    if isinstance(given["source"], str):
+        given["source"] = {"path": given["source"], "timestamp": "modificationTime"}
+    return PipelineSettings(**given)
 
 
 @pytest.fixture(scope="module")
@@ -172,7 +176,8 @@ def test_a_new_stream_into_kafka_warns_of_duplicates(spark, folder, caplog):
 
 def test_match_each_batch_notices_that_either_part_is_new(spark, folder):
     def run(ours: str, sparks: str) -> None:
-        each = match_each_batch(folder / "s.jsonl", folder / ours, print, write_joined=print, **COLUMNS)
+        columns = {**COLUMNS, "timestamp": sf.current_timestamp()}
+        each = match_each_batch(folder / "s.jsonl", folder / ours, print, write_joined=print, **columns)
         lines = spark.readStream.text(str(folder / "in"), recursiveFileLookup=True)
         writer = lines.writeStream.foreachBatch(each).trigger(availableNow=True)
         writer.start(checkpointLocation=str(folder / sparks)).awaitTermination()

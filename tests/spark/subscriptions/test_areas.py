@@ -125,8 +125,9 @@ def test_a_pipeline_notifies_nobody_outside_their_area(spark, store, tmp_path, i
     for name, payload in files.items():
         drop(tmp_path / "in", name, payload)
     settings = PipelineSettings(
-        source={"path": f"{tmp_path}/in", "profile": None if is_stream else "cap"}, sink=f"{tmp_path}/out",
-        subscriptions=str(store.engine.url), checkpoint=f"{tmp_path}/state" if is_stream else None,
+        source={"path": f"{tmp_path}/in", "profile": None if is_stream else "cap", "timestamp": "modificationTime"},
+        sink=f"{tmp_path}/out", subscriptions=str(store.engine.url),
+        checkpoint=f"{tmp_path}/state" if is_stream else None,
     )  # fmt: skip
     run_pipeline(settings, spark=spark)
     rows = read_results(spark, tmp_path / "out").collect()

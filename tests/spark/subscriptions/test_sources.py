@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import lzma
 import shutil
 import socket
@@ -71,16 +72,19 @@ def test_a_function_is_read_when_its_version_changes(spark, tmp_path):
 
 def test_a_pipeline_follows_a_store_and_keeps_its_joins(spark, tmp_path):
     join = {"subscription_id": "join", "language": "xscl", "query": "/order->o[n->a] JOIN{a=b,INF} /ship->s[n->b]"}
-    given = {"source": f"{tmp_path}/in", "sink": f"{tmp_path}/out", "checkpoint": f"{tmp_path}/state"}
+    source = {"path": f"{tmp_path}/in", "timestamp": "modificationTime"}
+    drop(tmp_path, "pipeline.yaml", json.dumps({"source": source}))
+    given = {"sink": f"{tmp_path}/out", "checkpoint": f"{tmp_path}/state"}
     given["subscriptions"] = f"sqlite:///{tmp_path}/store.db"
     with Store(tmp_path / "store.db") as store:
         store.register_many([("old", "/*"), join])
         orders(tmp_path / "in", [0])
-        run_pipeline(PipelineSettings(**given), spark=spark)
+        run_pipeline(PipelineSettings(source=source, **given), spark=spark)
         store.unregister("old")
         store.register_many([("new", "/*")])
     drop(tmp_path / "in", "ship.xml", "<ship><n>0</n></ship>")
-    done = CliRunner().invoke(main, ["run", *(f"--{name}={value}" for name, value in given.items())])
+    options = (f"--{name}={value}" for name, value in given.items())
+    done = CliRunner().invoke(main, ["run", f"--config={tmp_path}/pipeline.yaml", *options])
     assert done.exit_code == 0, done.output
     assert pairs(read_results(spark, given["sink"])) == {("000.xml", "old"), ("ship.xml", "new"), ("ship.xml", "join")}
 

@@ -112,7 +112,8 @@ class Cluster:
         self.folder, self.buckets, self.limits = folder, buckets, limits or Limits()
         self.settings = {"cost_limit": self.limits.cost_limit, **settings.for_core()}
         self.stores, self.saved, self.random = defaultdict(MapState), None, Random(buckets)
-        self.due, self.was_dated, self.arrival_us, self.progress = {}, False, None, ()
+        self.due, self.arrival_us, self.progress = {}, None, ()
+        self.has_arrival = True
         self.has_clock = False
         folder.mkdir(exist_ok=True)
 
@@ -129,11 +130,11 @@ class Cluster:
 
     def attempt(self, documents):
         """Run a batch without committing it, and return the stores that it wrote. The next batch is its retry."""
-        committed, self.arrival_us = deepcopy((self.stores, self.due, self.was_dated)), time.time_ns() // 1000
+        committed, self.arrival_us = deepcopy((self.stores, self.due)), time.time_ns() // 1000
         arrival_us = self.arrival_us
         self.publish(documents)
         written, self.arrival_us = self.stores, arrival_us
-        self.stores, self.due, self.was_dated = committed
+        self.stores, self.due = committed
         return written
 
     def _repairing(self, task):
@@ -164,8 +165,10 @@ class Cluster:
 
     def publish(self, documents, as_table=False, advance_us=None, advances=()):
         reference = SimpleNamespace(index=lambda: self.index, limits=self.limits)
-        witnesses = WitnessTask(reference, self.settings, self.arrival_us or time.time_ns() // 1000)
-        plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved), self.was_dated)
+        witnesses = WitnessTask(
+            reference, self.settings, self.arrival_us or time.time_ns() // 1000, has_arrival=self.has_arrival
+        )
+        plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved))
         task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
         task = replace(task, advance_us=advance_us, progress=self.progress, has_clock=self.has_clock, advances=advances)
         task = task if as_table else self._repairing(task)
@@ -191,7 +194,6 @@ class Cluster:
         self.reports = [json.loads(report) for report in found[stages.REPORT]]
         self.counts = sum((Counter(report.get("counts")) for report in self.reports), Counter())
         self.due, void = repairs_left(self.due, self.reports), void_marks(self.reports)
-        self.was_dated |= any(report["has_dated"] for report in self.reports)
         unique, repeated = (
             [
                 row

@@ -45,6 +45,12 @@ MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
 
 _MATCHES, _WITNESSES = arrow_type(MATCHES), arrow_type(WITNESSES)
 _ARGUMENTS = ("payload", "document_id", "stream")
+_NO_WITNESS_BYTES = 8
+"""The encoded witnesses of a document that has none are only its digest."""
+_NO_TIME = (
+    "the document has no timestamp, and files and tables have no time of arrival, so it joins nothing. Fill the column "
+    "that timestamp (source.timestamp) names, or give an XPath for the document's stream in JoinSettings.timestamps"
+)
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -237,6 +243,8 @@ class WitnessTask:
     """The timestamp of documents that have none, and whose stream declares none."""
     placements: bytes | None = None
     """`Index.join_placements` of the engine that gets the witnesses, if that engine continues a state."""
+    has_arrival: bool = True
+    """False for files and tables. A document without a timestamp is then an error, if it has something to join with."""
     kind = WITNESSES
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
@@ -263,10 +271,23 @@ class WitnessTask:
                 payloads, lambda column: extractor.witnesses(joins, column, ids, times, streams)
             )
             repairer.count(repairs, ids)
-            return witnesses, errors
+            return (witnesses, errors) if self.has_arrival else self._only_dated(documents, witnesses, errors)
 
         yield from answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask)
         Findings(repairer.tally).log(" in a task of joins")
+
+    def _only_dated(
+        self, documents: pa.RecordBatch, witnesses: pa.RecordBatch, errors: pa.RecordBatch
+    ) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+        """The core's tables without the undated documents, and with an error for each of these that a join reads."""
+        is_undated = are_undated(documents, self.state["timestamps"]).take(witnesses["document"])
+        if not is_undated.true_count:
+            return witnesses, errors
+        undated = witnesses.filter(is_undated)
+        rows = undated["document"].filter(pc.greater(pc.binary_length(undated["witnesses"]), _NO_WITNESS_BYTES))
+        reasons = {"kind": pa.repeat("timestamp", len(rows)), "message": pa.repeat(_NO_TIME, len(rows))}
+        letters = pa.record_batch({"document": rows, **reasons})
+        return witnesses.filter(pc.invert(is_undated)), with_errors(errors, letters)
 
     def _timestamps(self, documents: pa.RecordBatch) -> pa.Array:
         """Given, or null where the document itself says it, or when it arrived."""

@@ -21,7 +21,5 @@ class WitnessColumns:
         stream: str | Column | None,
         timestamp: str | Column | None,
     ) -> None:
-        self.timestamp = timestamp
-        """The column of times as the user gave it."""
         columns = (as_column(payload), as_text(document_id), as_text(stream), *time_columns(timestamp))
         self.values = [column.alias(name) for column, name in zip(columns, self.names, strict=True)]

@@ -1,119 +1,96 @@
-"""Rows without an event time: a null means "now" only as long as the timestamp column has had no value.
-
-Among documents with their own timestamps, the current time would move the watermark past all that are still to come.
-"""
+"""Where the event times of joins come from. Files and tables have no time of arrival, so the user must name theirs."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple
 
-import pyarrow as pa
 from pyspark.sql import Column, DataFrame
 from pyspark.sql.types import NullType
 
-from sardonyx.errors import JoinStateError
+from sardonyx.errors import JoinStateError, SettingsError
+from sardonyx.generations import Generation
 from sardonyx.joins.declared_times import streams_with_other_zones
 from sardonyx.joins.output import TIME_WARNINGS
+from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import as_column
-from sardonyx.spark.joins.rows import error_rows
+from sardonyx.spark.joins.state import engine_of
 from sardonyx.system.storage import Folder
 
-__all__ = ["EventTimes", "is_absent", "undated_rows"]
+__all__ = ["EventTimes", "TimeSource"]
 
 _FILE = "sardonyx-times.json"
-"""`first_dated`: the first batch with a value in the timestamp column. `first_undated`: the first batch before that
-with a document that took the current time. `lateness_us`: the setting of the last batch."""
+"""`time_zones`: by stream, the zone of the local times of the last batch."""
 
+_NO_ARRIVAL = (
+    "files and tables have no time of arrival. Name the column of their times in timestamp, or the XPath of their "
+    "times in JoinSettings.timestamps. In a stream, timestamp=current_timestamp() gives each document the time of its "
+    "batch"
+)
 _LOG = logging.getLogger("sardonyx")
 
 
-def is_absent(documents: DataFrame, timestamp: str | Column | None) -> bool:
-    """Whether there is no timestamp column, or only one of the type `void`."""
-    return timestamp is None or isinstance(documents.select(as_column(timestamp)).schema[0].dataType, NullType)
+class TimeSource(NamedTuple):
+    """What is known of the times of some documents before they are read."""
 
+    has_arrival: bool
+    """Whether they are live input, in which a document without a timestamp joins at its arrival."""
+    fault: str | None
+    """Why none of them has a time, with the remedy."""
+    streams: Collection[str | None] | None = None
+    """Their streams; None if a column has these."""
 
-def undated_rows(document_ids: pa.Array) -> pa.RecordBatch:
-    """A `timestamp` dead letter for each document, as rows of `frames.ROWS`."""
-    messages = [
-        f"the timestamp of document {name!r} is null, although other documents have one: it joins nothing. Fill the "
-        "column, or declare an XPath for the document's stream in JoinSettings.timestamps"
-        for name in document_ids.to_pylist()
-    ]
-    letters = {
-        "document": pa.array(range(len(messages)), pa.int64()),
-        "kind": pa.repeat("timestamp", len(messages)),
-        "message": pa.array(messages, pa.string()),
-    }
-    return error_rows(document_ids, pa.record_batch(letters))
+    @classmethod
+    def of_columns(
+        cls,
+        documents: DataFrame,
+        stream: str | Column | None,
+        timestamp: str | Column | None,
+        settings: JoinSettings,
+        *,
+        has_arrival: bool,
+    ) -> TimeSource:
+        """For the columns that a user has named."""
+        kind = NullType() if timestamp is None else documents.select(as_column(timestamp)).schema[0].dataType
+        if not isinstance(kind, NullType) or (settings.timestamps and stream is not None):
+            fault = None
+        elif settings.timestamps:
+            fault = (
+                "JoinSettings.timestamps names streams, but the documents have no stream. Give their stream, as in "
+                f"stream=lit({next(iter(settings.timestamps))!r}), or name the column of their times in timestamp"
+            )
+        else:
+            fault = None if has_arrival else _NO_ARRIVAL
+        return cls(has_arrival, fault, [None] if stream is None else None)
+
+    def check(self, generation: Generation) -> None:
+        """Raise `SettingsError` if the documents have no time, and a join of a generation may read them."""
+        if self.fault is None or not generation.joins:
+            return
+        engine = engine_of(generation, JoinSettings().for_core(), Limits())
+        if self.streams is None or engine.stream_sets_reading(self.streams):
+            raise SettingsError(f"joins need the time of each document: {self.fault}")
 
 
 class EventTimes:
-    """What a stream remembers of its timestamps in its checkpoint. Not thread-safe.
+    """What a stream remembers of its timestamps in its checkpoint. Not thread-safe."""
 
-    Methods raise `JoinStateError` if that file is damaged.
-    """
-
-    def __init__(self, checkpoint: Folder, lateness_us: int) -> None:
-        self._checkpoint, self._lateness_us = checkpoint, lateness_us
-        self._has_warned_of_order = False
-
-    def was_dated(self, batch_id: int) -> bool:
-        """Whether the timestamp column had a value before this batch."""
-        first_dated: int = self._read().get("first_dated", batch_id)
-        return first_dated < batch_id
-
-    def note(self, batch_id: int, *, has_dated: bool, has_undated: bool) -> None:
-        """Record which kinds of document a batch has, and warn where the watermark no longer fits the documents."""
-        before = self._read()
-        now = before | {"lateness_us": self._lateness_us}
-        if before.get("lateness_us", self._lateness_us) < self._lateness_us:
-            _LOG.warning(
-                "batch %s: JoinSettings.lateness has grown, so the watermark goes back. A document before the former "
-                "watermark is no longer late, but may miss partners that have expired, repeat its notifications, "
-                "or miss its deadlines",
-                batch_id,
-            )
-        if batch_id < before.get("first_dated", batch_id + 1):
-            if has_dated:
-                now["first_dated"] = batch_id
-            elif has_undated:
-                now.setdefault("first_undated", batch_id)
-                self._warn_of_order(batch_id)
-            if has_dated and "first_undated" in before:
-                _LOG.warning(
-                    "batch %s has the stream's first timestamps. From batch %s on, documents without a timestamp took "
-                    "the current time and moved the watermark, so older documents are late. To join those, start "
-                    "again with a new checkpoint and without the undated documents",
-                    batch_id,
-                    before["first_undated"],
-                )
-        if now != before:
-            self._checkpoint.write_json(_FILE, now)
+    def __init__(self, checkpoint: Folder) -> None:
+        self._checkpoint = checkpoint
 
     def note_time_zones(self, zones: Mapping[str | None, str]) -> None:
         """Record the zones of local times, and warn if they have changed since an earlier batch was joined.
 
-        Call it before `note`.
+        Raises `JoinStateError` if the record is damaged.
         """
         before = self._read()
         former_zones = before.get("time_zones", {})
-        if former_zones == zones:
+        if before and former_zones == zones:
             return
         for stream in streams_with_other_zones(former_zones, zones) if before else ():
             _LOG.warning(TIME_WARNINGS["time_zone_changed"], f"the stream {stream!r}")
         self._checkpoint.write_json(_FILE, before | {"time_zones": zones})
-
-    def _warn_of_order(self, batch_id: int) -> None:
-        if not self._has_warned_of_order:
-            self._has_warned_of_order = True
-            _LOG.warning(
-                "batch %s has undated documents, which get the time of their batch. That hides their order and the "
-                "gaps between them, most of all in a backlog, so joins can lose results or report wrong ones. Name "
-                "the column of event times in `timestamp`, or set JoinSettings.timestamps",
-                batch_id,
-            )
 
     def _read(self) -> dict[str, Any]:
         try:

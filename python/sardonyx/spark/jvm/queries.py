@@ -14,11 +14,20 @@ from sardonyx.spark.jvm.kafka_source import KafkaSource
 from sardonyx.spark.jvm.plans import FileReading, options_of, readings_in
 from sardonyx.spark.jvm.sessions import start_callback_server
 from sardonyx.spark.jvm.sources import StreamSource
-from sardonyx.spark.portability import Py4JError
+from sardonyx.spark.portability import Py4JError, is_connect
 
-__all__ = ["Execution", "FileStream", "import_state_protocol", "listen_to_queries", "runs_until_stopped"]
+__all__ = [
+    "Execution",
+    "FileStream",
+    "import_state_protocol",
+    "listen_to_queries",
+    "reads_stored_rows",
+    "runs_until_stopped",
+]
 
 _ADMISSION_CONTROL = "org.apache.spark.sql.connector.read.streaming.SupportsAdmissionControl"
+_STORED_SOURCES = ("FileStreamSource", "DeltaSource", "CloudFilesSource", "org.apache.iceberg.")
+"""Parts of the class names of the sources that read files or tables."""
 
 
 class FileStream(NamedTuple):
@@ -116,6 +125,11 @@ class Execution:
         return streams
 
     @private("inspecting the sources of a streaming query")
+    def source_classes(self) -> list[str]:
+        """During a batch: the full class name of each source, in the order of the plan."""
+        return [source.getClass().getName() for source in items(self._java.sources())]
+
+    @private("inspecting the sources of a streaming query")
     def limited_sources(self, spark: SparkSession) -> list[StreamSource]:
         """During a batch: the sources that limit their batches."""
         found, can_limit = [], java_class(spark, "java.lang.Class").forName(_ADMISSION_CONTROL)
@@ -169,3 +183,13 @@ def runs_until_stopped(spark: SparkSession) -> bool:
         return (execution := Execution.current(spark)) is not None and execution.waits_for_data()
     except (Py4JError, KeyError):
         return False
+
+
+def reads_stored_rows(spark: SparkSession, *, has_ticks: bool) -> bool:
+    """Whether `Execution.current` is known to read files or a table, apart from its ticks. Raises nothing."""
+    try:
+        execution = None if is_connect(spark) else Execution.current(spark)
+        names = [] if execution is None else execution.source_classes()
+    except (Py4JError, KeyError):
+        return False
+    return any(part in name for name in (names[:-1] if has_ticks else names) for part in _STORED_SOURCES)

@@ -115,7 +115,7 @@ class JoinAdvice:
     def metrics(self) -> list[Column]:
         """What to observe of the documents of a batch that has joins, for `check`."""
         source = self._settings.source
-        if source.format != "binaryFile" or not source.is_of_transport("timestamp"):
+        if (source.format, source.timestamp) != ("binaryFile", "modificationTime"):
             return []
         # The margin is four standard errors of the estimate.
         return [sf.expr("approx_count_distinct(timestamp) < 0.8 * count(timestamp)").alias(SHARED_TIMES)]
@@ -123,22 +123,16 @@ class JoinAdvice:
     def check(self, batch_id: int, shares_times: bool, late_documents: int) -> None:
         """Warn after a batch that had joins: of late documents each time, and of the settings once."""
         source, declared = self._settings.source, self._settings.joins.timestamps or {}
-        if source.stream_column is None and source.stream not in declared:
-            if declared:
-                stream = "no stream" if source.stream is None else f"the stream {source.stream!r}"
-                self._tell_once(
-                    f"joins.timestamps is not used: it names {', '.join(map(repr, declared))}, but the documents have "
-                    f"{stream}. Set source.stream (--stream)"
-                )
-            if source.timestamp is None:
-                self._tell_once(
-                    "no timestamp is given: the documents of a batch get the same event time, now. "
-                    "Set source.timestamp or joins.timestamps"
-                )
+        if declared and source.stream_column is None and source.stream not in declared:
+            stream = "no stream" if source.stream is None else f"the stream {source.stream!r}"
+            self._tell_once(
+                f"joins.timestamps is not used: it names {', '.join(map(repr, declared))}, but the documents have "
+                f"{stream}. Set source.stream (--stream)"
+            )
         if shares_times:
             self._tell_once(
-                "documents share the modification time of their files as event time, so FOLLOWED BY finds no pair "
-                "among them, and every window holds them all. Name the XPath of their own time in joins.timestamps"
+                "documents share the modification time of their files as event time, which hides their order and "
+                "the gaps between them. Name the XPath of their own time in joins.timestamps"
             )
         if late_documents:
             order = ""

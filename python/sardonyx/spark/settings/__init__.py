@@ -34,7 +34,7 @@ from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
-from sardonyx.spark.schemas import JOINED_WITH_KIND, POSITION_ID, REASON, UNCERTAINTY
+from sardonyx.spark.schemas import JOINED, KIND_AND_DUE, POSITION_ID, REASON, UNCERTAINTY
 from sardonyx.spark.settings.edits import fingerprint
 from sardonyx.spark.settings.field_names import FreeNames, with_free_names
 from sardonyx.spark.subscriptions import is_store
@@ -43,7 +43,7 @@ from sardonyx.system.locations import is_remote, local_path
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
 
 _COLUMNS: dict[str, dict[str, str]] = {
-    "binaryFile": {"payload": "content", "timestamp": "modificationTime"},
+    "binaryFile": {"payload": "content"},
     "kafka": {
         "payload": "value",
         "document_id": POSITION_ID,
@@ -56,7 +56,7 @@ _COLUMNS: dict[str, dict[str, str]] = {
 FILE_FORMATS = ("avro", "json", "orc", "parquet", "xml")
 """Formats of Spark that write folders of files, and can hold the results."""
 
-_RESULT_COLUMNS = {*JOINED_WITH_KIND.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
+_RESULT_COLUMNS = {*JOINED.names, *KIND_AND_DUE.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
 """The columns of the results in all layouts. A field with such a name is renamed."""
 
 
@@ -127,7 +127,8 @@ class SourceSettings(Settings, frozen=True):
     timestamp: str | None = Field(
         default=None,
         description="The event time for joins, as a column or expression. Default: Kafka's header `timestamp`, "
-        "else the XPath in `joins.timestamps`, else the time of the file or Kafka record.",
+        "else the XPath in `joins.timestamps`, else the time of the Kafka record. Files and tables have no default. "
+        "`modificationTime` dates the files for whose stream there is no such XPath.",
     )
     stream: str | None = Field(
         default=None, description="The stream of the documents, unless a Kafka header names another."
@@ -173,6 +174,8 @@ class SourceSettings(Settings, frozen=True):
         >>> [SourceSettings(format=name).is_of_transport("document_id") for name in ("binaryFile", "kafka", "parquet")]
         [True, True, False]
         """
+        if (self.format, name) == ("binaryFile", "timestamp"):
+            return self.timestamp in (None, "modificationTime")
         return self.format in _COLUMNS and getattr(self, name) == _COLUMNS[self.format].get(name, name)
 
 
@@ -318,10 +321,11 @@ class PipelineSettings(Settings, frozen=True):
         description="Where joins run. Default: `executors` without a checkpoint, `driver` for a new stream. An "
         "existing checkpoint continues as it began.",
     )
-    with_uncertainty: bool = Field(
-        default=False,
-        description="Give the results the column `uncertainty`, which says why a notification of a join may be false. "
-        "Without it, such notifications are only logged.",
+    with_uncertainty: bool | None = Field(
+        default=None,
+        description="Whether the results have the column `uncertainty`, which says why a notification of a join may be "
+        "false. By default they get it with the first join, if the sink can take it and no field has that name. "
+        "Without it, such notifications are logged.",
     )
     limits: Limits = Field(
         default_factory=lambda: given_limits(None),
@@ -341,7 +345,8 @@ class PipelineSettings(Settings, frozen=True):
     until: datetime | None = Field(
         default=None,
         description="Without a checkpoint: the time through which the documents are complete, so that joins fire all "
-        "that is due by then; UTC if it has no time zone. Default: the largest timestamp.",
+        "that is due by then. Without a zone, it is read like the texts of `source.timestamp`. "
+        "Default: the largest timestamp.",
     )
     allow_state_loss: bool = Field(
         default=False,

@@ -118,6 +118,11 @@ class Definition:
         except (ValueError, TypeError):
             raise SettingsError(f"{path} is damaged, or not Sardonyx's: move it away") from None
 
+    @property
+    def field_names(self) -> list[str]:
+        """The `columns` whose values come from the documents."""
+        return [name for name, properties in self.columns.items() if properties]
+
     def to_json(self) -> str:
         """The text that is stored with the sink."""
         return json.dumps(asdict(self))

@@ -14,8 +14,8 @@ By outcome (`SinkSettings.by_outcome`):
     refused/generation=N.jsonl            subscriptions that a generation refused
 
 The rows of a pipeline with `fields` have further columns, whose Spark schema is in `_sardonyx-schema/fields.json`.
-That file also lists `kind` and `due`, once a batch has had subscriptions with deadlines, and `uncertainty`. In the
-layout by outcome, notifications and dead letters share the column `kind`.
+That file also lists `kind`, `due` and `uncertainty`, once a batch has had joins. In the layout by outcome,
+notifications and dead letters share the column `kind`.
 
 Spark's readers skip that folder when they read the directory, but can be given the file in it. They never open
 `_SARDONYX_FIELDS`, which is all that release 0.3.0 wrote. A stream also keeps its `changes.Definition` in that folder.
@@ -148,10 +148,10 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
 
     The columns are `document_id`, `subscription_id`, `notification_id`, `result`, `document_ids` and `error` (null for
     notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored:
-    the last two need `SinkSettings.by_outcome`. `kind` and `due` follow if subscriptions have had deadlines,
-    and then `uncertainty` and the `fields`, if the pipeline has had these. `file_format` is the sink's; by default it
-    is detected. Thread-safe. Raises `SettingsError` if the directory holds no results or those of an interrupted
-    commit, and on Spark Connect for typed columns in an older format. That error names the remedy.
+    the last two need `SinkSettings.by_outcome`. `kind`, `due` and `uncertainty` follow if any batch has had them, as
+    batches with joins do, and then the `fields`. `file_format` is the sink's; by default it is detected. Thread-safe.
+    Raises `SettingsError` if the directory holds no results or those of an interrupted commit, and on Spark Connect
+    for typed columns in an older format. That error names the remedy.
 
     For a pipeline without subscriptions, give the folder of one table, such as `tables/lines`. The result has the
     columns that any batch of that table has had, each with its widest type.

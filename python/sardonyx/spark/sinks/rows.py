@@ -38,7 +38,7 @@ def result_rows(
 
     `matched` has the columns `document_id` and `matches`, and perhaps `error`, which says why there is no payload;
     `joined` is what joins gave of the same documents, and its fields are null. If it has `kind` and `due`, all rows
-    have these columns, before the fields. `with_uncertainty` adds the column `uncertainty` between these.
+    have these columns, before the fields. `uncertainty` is between these if `joined` has it, or `with_uncertainty`.
 
     Of a document's field errors only the first has the arrays, since each of their elements can have an error.
     """
@@ -51,7 +51,8 @@ def result_rows(
         f"transform(matches.undecided, u -> {undecided})",
         f"array_repeat({failed}, int(matches.error IS NOT NULL))",
     ]
-    uncertainty = ["string(NULL) AS uncertainty"] * with_uncertainty
+    joined_columns = [] if joined is None else joined.columns
+    uncertainty = ["string(NULL) AS uncertainty"] * (with_uncertainty or "uncertainty" in joined_columns)
     path = [FILE_PATH] * (FILE_PATH in matched.columns)
     unread = f"transform(matches.field_errors, f -> {_row(error='struct(f.kind, f.message, NULL, NULL)')})"
     if fields is None or not any(each.is_array for each in each_field(fields._columns)):
@@ -66,7 +67,7 @@ def result_rows(
         results = parts.selectExpr("document_id", "inline(results)", *uncertainty, "fields.*", *path)
     if joined is None:
         return results
-    if "due" in joined.columns:
+    if "due" in joined_columns:
         kind_and_due = ("if(error IS NULL, 'match', NULL) AS kind", "timestamp_micros(NULL) AS due")
         own = map(quoted, results.columns[len(JOINED) :])
         results = results.selectExpr(*JOINED.names, *kind_and_due, *own)

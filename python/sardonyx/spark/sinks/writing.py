@@ -55,7 +55,10 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     fields = FileColumns.of(spark, settings).schema(spark, field_types(settings.explosion().schema))
     if settings.with_uncertainty:
         fields = StructType([*UNCERTAINTY, *fields])
-    return open_table(spark, settings, checkpoint, fields, definitions(settings, settings.typed_fields())[DOCUMENTS])
+    sink = open_table(spark, settings, checkpoint, fields, definitions(settings, settings.typed_fields())[DOCUMENTS])
+    taken = map(str.lower, [*fields.names, *sink.field_names])
+    sink.has_uncertainty_field = not settings.with_uncertainty and "uncertainty" in taken
+    return sink
 
 
 def open_table(
@@ -91,7 +94,8 @@ def open_table(
     table.check_version(checkpoint, settings.allow_state_loss)
     if table.exists():  # Delta Lake itself decides which changes of type it accepts
         definition = _continued(settings, directory, definition, lambda: table.rows().columns)
-    return Sink(sink, checkpoint, partial(_store_definition, directory, definition) if definition.columns else None)
+    store = partial(_store_definition, directory, definition)
+    return Sink(sink, checkpoint, store if definition.columns else None, definition)
 
 
 def _connector_stream(settings: PipelineSettings, checkpoint: Checkpoint, definition: Definition) -> Sink:
@@ -103,7 +107,7 @@ def _connector_stream(settings: PipelineSettings, checkpoint: Checkpoint, defini
             stored = Definition.from_json(content, f"{checkpoint.folder}/{_CHECKPOINT_DEFINITION}")
             definition = _confirmed(settings, f"the {settings.sink.format} sink", stored, definition)
     store = partial(checkpoint.folder.write, _CHECKPOINT_DEFINITION, definition.to_json().encode())
-    return Sink(settings.sink, checkpoint, store if definition.columns else None)
+    return Sink(settings.sink, checkpoint, store if definition.columns else None, definition)
 
 
 def _continued(
@@ -166,10 +170,14 @@ def check_not_source(spark: SparkSession, source: SourceSettings, sink: HadoopPa
             raise SettingsError(f"sink.overwrite would replace the source, which is in {sink}: use another sink")
 
 
-def _with_kind(fields: StructType, results: DataFrame) -> StructType:
-    """The columns to record for `read_results`: the fields, after `kind` and `due` if the results have these."""
-    is_missing = "due" in results.columns and "due" not in fields.names
-    return StructType([*KIND_AND_DUE, *fields]) if is_missing else fields
+def _with_join_columns(fields: StructType, results: DataFrame) -> StructType:
+    """The columns to record for `read_results`: the fields, after the further columns of joins that results have."""
+    of_joins, missing = [*KIND_AND_DUE, *UNCERTAINTY], {*results.columns} - {*fields.names}
+    if not any(field.name in missing for field in of_joins):
+        return fields
+    stored = {field.name: field for field in fields}
+    leading = [stored.pop(field.name, field) for field in of_joins if field.name in missing or field.name in stored]
+    return StructType([*leading, *stored.values()])
 
 
 def writer_options(sink: SinkSettings) -> dict[str, str]:
@@ -182,12 +190,20 @@ class Sink:
     """Any format of Spark: a stream appends to it, and a single run creates it."""
 
     def __init__(
-        self, settings: SinkSettings, checkpoint: Checkpoint | None, store_definition: Callable[[], None] | None = None
+        self,
+        settings: SinkSettings,
+        checkpoint: Checkpoint | None,
+        store_definition: Callable[[], None] | None = None,
+        definition: Definition | None = None,
     ) -> None:
         """A stream with fields has `store_definition`, and its Delta table takes added fields."""
         self._store_definition, self._claimed = store_definition, False
         self._settings = settings
         self._checkpoint = checkpoint
+        self.field_names = [] if definition is None else definition.field_names
+        """The fields of this run and of the earlier runs of a stream."""
+        self.has_uncertainty_field = False
+        """Whether a column of the user's has the name `uncertainty`, so that the marks of joins cannot have it."""
         self.oversized_records = 0
         """How many rows of the last batch were too large for Kafka, and became dead letters."""
         self.repeats_replays = settings.format not in ("console", "delta", "noop")
@@ -273,7 +289,7 @@ class RunDirectory(Sink):
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher | None) -> None:  # noqa: ARG002
         """Write the files with Spark's writer. Earlier results stay until the new results are complete."""
-        self._fields = _with_kind(self._fields, results)
+        self._fields = _with_join_columns(self._fields, results)
         options = {name: value for name, value in writer_options(self._settings).items() if name != "path"}
         writer = results.write.format(self._settings.format).options(**options)
         if self._directory.exists():
@@ -319,6 +335,7 @@ class _BatchDirectories(Sink):
             stored, merger = stored_fields(directory), SchemaMerger(str(directory), settings.sink.format)
             self._fields = merger.merge(stored, fields)
             self._definition = _continued(settings, directory, definition, stored.fieldNames)
+            self.field_names = self._definition.field_names
             if merger.retyped:
                 _LOG.warning(
                     "the type of %s differs between the files in %s: read them with read_results, or with a schema "
@@ -374,7 +391,7 @@ class _BatchDirectories(Sink):
         """Write or replace the directory of a batch."""
         if Owner.of(self._directory) != self._owner:
             raise self._refusal("the marker of another running pipeline", "give each pipeline its own sink")
-        if (fields := _with_kind(self._fields, results)) != self._fields:
+        if (fields := _with_join_columns(self._fields, results)) != self._fields:
             self._fields = fields
             if self._checkpoint is not None:
                 store_fields(self._directory, fields)

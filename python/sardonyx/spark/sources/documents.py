@@ -191,11 +191,15 @@ def _columns(found: DataFrame, settings: PipelineSettings, place: SourceFiles) -
     document_id = sf.expr(source.document_id)
     if is_files and source.document_id == "document_id" and root is not None:
         document_id = _below("path", root)
+    # The service takes the time of a file for its arrival. Spark's own joins use it only if they are asked to.
+    timestamp = source.timestamp or (
+        "modificationTime" if is_files and settings.prefilter else "timestamp_micros(NULL)"
+    )
     columns = {
         "document_id": document_id.cast("string"),
         "payload": sf.expr(source.payload),
         "stream": sf.coalesce(sf.expr(source.stream_column or "null").cast("string"), sf.lit(source.stream)),
-        "timestamp": sf.expr(source.timestamp or "null"),
+        "timestamp": sf.expr(timestamp),
     }
     if source._has_paths:
         if source.format.lower() not in (*FILE_SOURCES, "delta"):

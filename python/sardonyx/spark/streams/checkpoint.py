@@ -25,14 +25,16 @@ from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.system.storage import Folder
 
-__all__ = ["FORMAT", "RECORD", "Checkpoint", "CheckpointPlace"]
+__all__ = ["COLUMN_OPTIONS", "FORMAT", "RECORD", "Checkpoint", "CheckpointPlace"]
 
 FORMAT = 1
 """The format of all `sardonyx-*` files of a checkpoint. Each format has its steps in `upgrade.py`."""
 RECORD = "sardonyx-stream.json"
 """`format`: see `FORMAT`. `query_id`: Spark's id of the query. `joins_from`: the batch since which joins have run, null
-if they are off. `joins_on`: where they run. `with_kind`: see `Checkpoint.keeps_kind`.
+if they are off. `joins_on`: where they run. `with_kind`, `with_uncertainty`: see `Checkpoint.keep_columns`.
 `stream_id`: see `Checkpoint.stream_id`. Before the first batch only `created_ms`, see `Checkpoint.mark_new`."""
+COLUMN_OPTIONS = ("with_kind", "with_uncertainty")
+"""Whether the rows of joins have `kind` and `due`, and whether they have `uncertainty`."""
 _WRITTEN = "sardonyx-written.json"
 """The last batch that a pipeline wrote completely: a hash of its `offsets`, and its number of `documents`."""
 _ALLOW = "set allow_state_loss (--allow-state-loss) for one run"
@@ -75,15 +77,16 @@ class Checkpoint:
         """Become a new stream for sinks."""
         self._record(self._recorded() | {"stream_id": uuid.uuid4().hex})
 
-    def keeps_kind(self, wanted: bool) -> bool:
-        """Whether joined rows have `kind` and `due`, if the user has not said so. Call it before pinning a batch.
+    def keep_columns(self, given: Mapping[str, bool | None], *, default: bool) -> dict[str, bool]:
+        """Record and return the `COLUMN_OPTIONS`. One that is not given stays as it was, or else gets the default.
 
-        The first batch has them if they are `wanted`, and later batches have the same columns.
+        A new column in a running stream would make many sinks fail.
         """
         recorded = self._recorded()
-        if wanted and "with_kind" not in recorded and not pinned_batches(self.folder):
-            self._record(recorded := recorded | {"with_kind": True})
-        return bool(recorded.get("with_kind"))
+        chosen = {name: recorded.get(name, default) if value is None else value for name, value in given.items()}
+        if recorded | chosen != recorded:
+            self._record(recorded | chosen)
+        return chosen
 
     @property
     def last_batch(self) -> int:
@@ -143,7 +146,7 @@ class Checkpoint:
         if joins_from is None or loss is not None:
             joins_from = batch_id
         ids = {"query_id": query_id, "stream_id": self.stream_id, "joins_on": self.joins_on}
-        ids |= {name: value for name, value in self._recorded().items() if name == "with_kind"}
+        ids |= {name: value for name, value in self._recorded().items() if name in COLUMN_OPTIONS}
         self._record({**ids, "joins_from": joins_from if self._joins else None})
         self._entered = {query_id}
 

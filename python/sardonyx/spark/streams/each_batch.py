@@ -13,7 +13,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import Column, DataFrame
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
 from sardonyx.fields import GivenFields, given_fields
@@ -63,7 +63,7 @@ def match_each_batch(
     allow_empty_subscriptions: bool = False,
     fields: GivenFields = None,
     with_kind: bool | None = None,
-    with_uncertainty: bool = False,
+    with_uncertainty: bool | None = None,
     on_batch: Callable[[BatchReport], None] | None = None,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
@@ -93,9 +93,15 @@ def match_each_batch(
     The result is an `EachBatch`. Its method `attach(documents)` returns a `DataStreamWriter` with this function and
     `checkpoint`, so you need only choose a trigger and call `start`.
     Deadlines fire without documents only in a stream that was started with `EachBatch.attach` from its first batch on.
-    `write` and `write_joined` are called for such a batch only if it has joined rows. `with_kind` says whether joined
-    rows have the columns `kind` and `due`; by default they do if a subscription had deadlines in the first batch.
-    `with_uncertainty` adds the column `uncertainty`; without it, notifications that may be false are only logged.
+    `write` and `write_joined` are called for such a batch only if it has joined rows.
+
+    Joined rows have the columns `kind`, `due` and `uncertainty`. For a sink that cannot take them, `with_kind=False`
+    drops the first two, and `with_uncertainty=False` the third; notifications that may be false are then logged.
+    A checkpoint keeps its last choice, and one of release 0.7.0 or earlier keeps the columns that it had by default.
+
+    A stream of files or of a table has no time of arrival, so its joins need `timestamp` or `JoinSettings.timestamps`.
+    Without these, the first batch of a run raises `SettingsError`. In other streams, such as Kafka's, a document
+    without a timestamp joins at the time of its batch.
 
     `on_batch` gets a `BatchReport` after each batch that was written, as in `run_pipeline`. To count a batch without
     matching it twice, `matched` is then cached while `write` runs. On Spark Connect it is called on the server.
@@ -193,7 +199,7 @@ class EachBatch:
         """Pin, join, match and write a batch, and delete the files that no replay needs any more."""
         started = time.monotonic()
         begun = self._joins.begin(self._enter(batch, batch_id), batch_id)
-        matcher = self._pin(batch.sparkSession, batch_id)
+        matcher = self._pin(begun.rows, batch_id)
         is_skipped = partial(self._handler.is_skipped, batch_id=batch_id)
         with self._joins.run(begun, matcher.index, matcher._population.areas, is_skipped) as joined:
             if joined is not None:
@@ -217,13 +223,13 @@ class EachBatch:
         self._handler.prepare(batch.sparkSession, has_ticks=self._joins.has_ticks)
         return rows
 
-    def _pin(self, spark: SparkSession, batch_id: int) -> Matcher:
+    def _pin(self, rows: DataFrame, batch_id: int) -> Matcher:
         """Poll the subscriptions, and return the matcher of the generation that the batch is pinned to."""
-        with described("reading the subscriptions", spark):
+        with described("reading the subscriptions", rows.sparkSession):
             latest, self._problem = self._followed.refresh()
         if self._problem is not None:
             _LOG.warning(self._problem)
-        self._joins.choose_columns(latest.generation)
+        self._joins.prepare(rows, latest.generation)
         generation = pin(self._followed.directory, self.checkpoint.folder, batch_id)
         # A change that only adds what is refused or left out gives the same generation, with new warnings.
         population = latest if latest.generation == generation else self._followed.population(generation)

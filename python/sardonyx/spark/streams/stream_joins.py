@@ -6,12 +6,11 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from pyspark.sql import DataFrame
 
 from sardonyx.generations import Generation, pinned
-from sardonyx.joins.output import WarningLog
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.areas import with_area_letters
@@ -21,11 +20,14 @@ from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins, check_spark
-from sardonyx.spark.joins.deadlines import chosen_columns, has_deadlines
+from sardonyx.spark.joins.deadlines import has_deadlines
+from sardonyx.spark.joins.doubts import log_uncertain_rows
 from sardonyx.spark.joins.state_files import oldest_batch
+from sardonyx.spark.joins.timestamps import TimeSource
 from sardonyx.spark.joins.timing import Timing
-from sardonyx.spark.jvm.queries import runs_until_stopped
+from sardonyx.spark.jvm.queries import reads_stored_rows, runs_until_stopped
 from sardonyx.spark.portability import is_connect
+from sardonyx.spark.schemas import KIND_AND_DUE
 from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.columns import StreamColumns
@@ -47,9 +49,12 @@ class JoinOptions:
     """None if the stream leaves joins out."""
     joins_on: JoinsOn | None = None
     with_kind: bool | None = None
-    with_uncertainty: bool = False
-    sink_grows: bool = False
-    """Whether the sink takes further columns while the stream runs. `kind` and `due` then come with the deadlines."""
+    with_uncertainty: bool | None = None
+    sink: Literal["of_joins", "growing", "fixed"] = "of_joins"
+    """Where joined rows go: into a sink of their own, or beside a pipeline's other rows. A `growing` sink takes further
+    columns while the stream runs, and a `fixed` one gets the columns of joins only if its first batch has a join."""
+    source: TimeSource | None = None
+    """What a pipeline knows of its source. Otherwise it is found in the running query."""
 
 
 NO_JOINS = JoinOptions()
@@ -121,10 +126,11 @@ class StreamJoins:
             self._backlog = Backlog(settings, limits)
             self._state_advice = StateAdvice(settings.state_bytes, checkpoint.joins_on)
         self._idle: IdleTime | None = None
-        self._with_kind = options.with_kind
+        self._source = options.source
+        self._has_columns: Mapping[str, bool] = {}
+        """The `COLUMN_OPTIONS` in force, from the first batch on."""
         self._deadlines: tuple[str, bool] | None = None
         """The content hash of the last generation, and whether it has deadlines."""
-        self._warnings = WarningLog()
         self.has_ticks = False
         """Whether `attach` has added the source of ticks."""
 
@@ -155,7 +161,7 @@ class StreamJoins:
         if self._in_buckets is None:
             return documents if ticks is None else ticks.beside(documents)
         documents = self._columns.add_to(documents)
-        return self._in_buckets.attach(documents, self._columns.named, None if ticks is None else ticks.rows())
+        return self._in_buckets.attach(documents, self._columns.for_joins(), None if ticks is None else ticks.rows())
 
     def read(self, batch: DataFrame) -> DataFrame:
         """A batch with the columns of its documents. Raises `SettingsError` if the stream needs `attach`."""
@@ -173,11 +179,26 @@ class StreamJoins:
         has_clock = bool(self._checkpoint.logs.offsets(batch_id)) and runs_until_stopped(rows.sparkSession)
         return BegunBatch(batch_id, rows, is_tick, self._idle.timing(is_tick=is_tick, has_clock=has_clock))
 
-    def choose_columns(self, latest: Generation) -> None:
-        """Decide whether joined rows have `kind` and `due`. A new stream does so before its first pin."""
-        if self.is_enabled and self._with_kind is None and not self._options.sink_grows:
-            # A new column in a running stream would make many sinks fail.
-            self._with_kind = self._checkpoint.keeps_kind(self._has_deadlines(latest))
+    def prepare(self, rows: DataFrame, latest: Generation) -> None:
+        """Before a run pins its first batch: check that joins have a time, and choose the columns of their rows.
+
+        Raises `SettingsError`. A join that is added while the stream runs stops nothing, and gives dead letters.
+        """
+        if (settings := (options := self._options).settings) is None or self._has_columns:
+            return
+        source = self._source
+        if source is None:
+            has_arrival = not reads_stored_rows(rows.sparkSession, has_ticks=self.has_ticks)
+            named = self._columns.named
+            source = TimeSource.of_columns(rows, named.stream, named.timestamp, settings, has_arrival=has_arrival)
+        source.check(latest)
+        self._source = source
+        given = {"with_kind": options.with_kind, "with_uncertainty": options.with_uncertainty}
+        if options.sink == "growing":
+            self._has_columns = {name: value is not False for name, value in given.items()}
+        else:
+            default = options.sink == "of_joins" or bool(latest.joins)
+            self._has_columns = self._checkpoint.keep_columns(given, default=default)
 
     def problems(self, generation: Generation, batch_id: int) -> Iterator[str]:
         """Why the deadlines of a generation will not work as usual in this stream."""
@@ -190,7 +211,7 @@ class StreamJoins:
                 "Send a document at regular intervals, or start a new checkpoint with each.attach(documents) or "
                 "sardonyx run, on classic Spark and without another checkpointLocation"
             )
-        if not self._has_kind(generation):
+        if not self._has_columns["with_kind"] and self._options.with_kind is None:
             yield (
                 f"batch {batch_id}: subscriptions have deadlines, but the rows of joins lack the columns kind and due, "
                 "because the sink may not expect them. Pass with_kind=True to match_each_batch, or use a new checkpoint"
@@ -241,12 +262,12 @@ class StreamJoins:
         backlog = self._backlog if index.generation.joins else None
         if backlog is not None:
             timing = self._timing_behind(backlog, batch, None if joins is None else joins.state_bytes)
-        rows = None
+        rows, has_arrival = None, self._source is None or self._source.has_arrival
         # The buckets' operator yields the documents, so it has run before they can be checked. The driver joins after.
         if isinstance(joins, BucketJoins):
             offsets = self._checkpoint.logs.offsets(batch_id)
             with described("joining documents", documents.sparkSession):
-                documents, rows = joins.run(documents, batch_id, offsets, index, timing)
+                documents, rows = joins.run(documents, batch_id, offsets, index, timing, has_arrival=has_arrival)
         if is_skipped(documents):
             return None
         # A stateful operator of the user's gives rows without new input, and must run in every batch.
@@ -255,17 +276,15 @@ class StreamJoins:
             timing = timing._replace(advance_us=None)
         is_known_empty = False
         if isinstance(joins, BatchJoins):
-            rows = joins.joined(documents, batch_id, index, self._columns.for_joins(), timing)
+            rows = joins.joined(documents, batch_id, index, self._columns.for_joins(), timing, has_arrival=has_arrival)
             is_known_empty = not joins.has_rows
         times = None if joins is None else joins.times
         if backlog is not None:
             backlog.note(documents, index, self._columns.for_joins(), times)
         if self._idle is not None:
             self._idle.note(times)
-        if joins is not None and not self._options.with_uncertainty:
-            self._warnings.add(joins.uncertain)
         if rows is not None:
-            rows = self._for_sink(with_area_letters(rows, areas), index.generation)
+            rows = self._for_sink(with_area_letters(rows, areas), is_known_empty=is_known_empty)
         joined = Joined(documents, rows, is_known_empty, self.stats)
         return None if is_tick and not joined.has_rows() else joined
 
@@ -280,17 +299,19 @@ class StreamJoins:
             return timing._replace(has_clock=False, advances=timing.advances if batch.is_tick else ())
         return timing
 
-    def _for_sink(self, rows: DataFrame, generation: Generation) -> DataFrame:
-        with_kind, with_uncertainty = self._has_kind(generation), self._options.with_uncertainty
-        return only_of_joins(chosen_columns(rows, with_kind=with_kind, with_uncertainty=with_uncertainty))
+    def _for_sink(self, rows: DataFrame, *, is_known_empty: bool) -> DataFrame:
+        """The rows of joins without the columns that the sink does not expect."""
+        rows = only_of_joins(rows)
+        if not self._has_columns["with_uncertainty"]:
+            if not is_known_empty:
+                log_uncertain_rows(rows)
+            rows = rows.drop("uncertainty")
+        return rows if self._has_columns["with_kind"] else rows.drop(*KIND_AND_DUE.names)
 
     def _has_deadlines(self, generation: Generation) -> bool:
         if self._deadlines is None or self._deadlines[0] != generation.content_hash:
             self._deadlines = generation.content_hash, self.is_enabled and has_deadlines(generation)
         return self._deadlines[1]
-
-    def _has_kind(self, generation: Generation) -> bool:
-        return self._has_deadlines(generation) if self._options.sink_grows else bool(self._with_kind)
 
 
 def _has_documents(documents: DataFrame) -> bool:

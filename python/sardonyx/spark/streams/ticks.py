@@ -48,7 +48,9 @@ class Ticks:
     def rows(self) -> DataFrame:
         """A stream with a row for each tick. It must be the last source in the query's plan."""
         # `availableNow` leaves the ticks of one run to the next, whose `write` may delete one that is being read.
-        return self.spark.readStream.option("ignoreMissingFiles", "true").text(escaped(self._folder.uri))
+        reader = self.spark.readStream.option("ignoreMissingFiles", "true")
+        # Given a folder, Spark demands that logged ticks are in it, which fails after the checkpoint has moved.
+        return reader.text(f"{escaped(self._folder.uri)}/*.txt")
 
     def beside(self, documents: DataFrame) -> DataFrame:
         """The same rows as `documents`, in a stream that also runs a batch for each tick."""

@@ -41,7 +41,7 @@ from sardonyx.spark.joins.state import engine_of, load_index, moved, run_batch
 from sardonyx.spark.joins.state_files import METADATA, NUMBERING, LoggedBatch, StateFiles
 from sardonyx.spark.joins.timing import UNTIMED, Timing
 from sardonyx.spark.sources.logs import SparkLogs
-from sardonyx.spark.streams.checkpoint import FORMAT, RECORD, CheckpointPlace
+from sardonyx.spark.streams.checkpoint import COLUMN_OPTIONS, FORMAT, RECORD, CheckpointPlace
 from sardonyx.system.locations import is_remote, uri_scheme
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 
@@ -126,6 +126,14 @@ def _complete_record(stored: _Stored) -> None:
         record = record | {"stream_id": str(named["run"])}
     if (completed := defaults | record) != _record(stored.home):
         stored.home.write_json(RECORD, completed)
+
+
+def _keep_joined_columns(stored: _Stored) -> None:
+    """Until 0.7.0, joined rows lacked `uncertainty` by default, and also `kind` and `due` unless the record said so."""
+    record = _record(stored.home)
+    has_joins = record.get("joins_on") == "executors" or _has_joins_on(stored.home)
+    if has_joins and pinned_batches(stored.home) and not record.keys() >= {*COLUMN_OPTIONS}:
+        stored.home.write_json(RECORD, dict.fromkeys(COLUMN_OPTIONS, False) | record)
 
 
 def _date_pins(stored: _Stored) -> None:
@@ -312,7 +320,14 @@ def _readable_index(stored: _Stored, batch_id: int, content_hash: str) -> _core.
 
 
 _STEPS: Mapping[int, Sequence[Callable[[_Stored], None]]] = {
-    1: (_complete_record, _date_pins, _renew_registration, _upgrade_join_log, _complete_bucket_records),
+    1: (
+        _complete_record,
+        _keep_joined_columns,
+        _date_pins,
+        _renew_registration,
+        _upgrade_join_log,
+        _complete_bucket_records,
+    ),
 }
 """By format, the steps that lead to it from the format before."""
 

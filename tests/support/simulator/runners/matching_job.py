@@ -56,7 +56,6 @@ def _run_job(settings, names_columns):
         write,
         write_joined=write_joined,
         joins=JoinSettings(**settings["joins"]),
-        with_uncertainty=True,
         **columns,
     )
     match.attach(documents).trigger(availableNow=True).start().awaitTermination()

@@ -34,7 +34,6 @@ class SparkRunner(Runner):
                     "checkpoint": str(folder / "state"),
                     "joins": scenario.world.join_settings,
                     "joins_on": self.name,
-                    "with_uncertainty": True,
                 }
                 self.catch_up(settings)
                 if restart is not None:

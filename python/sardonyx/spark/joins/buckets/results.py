@@ -106,15 +106,10 @@ def join_times(reports: Sequence[Mapping[str, Any]]) -> JoinTimes:
     return times
 
 
-def warnings_of(reports: Sequence[Mapping[str, Any]], field: str = "warnings") -> Counter[JoinWarning]:
-    """The `warnings` of all buckets, or those about `uncertain` rows.
-
-    Each bucket names one subject for each kind, which stands for all of them.
-    """
-    return sum(
-        (Counter({JoinWarning(kind, subject): count}) for report in reports for kind, subject, count in report[field]),
-        Counter(),
-    )
+def warnings_of(reports: Sequence[Mapping[str, Any]]) -> Counter[JoinWarning]:
+    """The warnings of all buckets. Each bucket names one subject for each kind, which stands for all of them."""
+    rows = (row for report in reports for row in report["warnings"])
+    return sum((Counter({JoinWarning(kind, subject): count}) for kind, subject, count in rows), Counter())
 
 
 def repairs_left(due: Mapping[str, Any], reports: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:

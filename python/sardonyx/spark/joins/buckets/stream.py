@@ -14,12 +14,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
-from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.generations import Generation
 from sardonyx.joins.declared_times import time_zones
-from sardonyx.joins.output import JoinWarning, WarningLog
+from sardonyx.joins.output import WarningLog
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings, Limits
@@ -42,7 +42,7 @@ from sardonyx.spark.joins.buckets.results import (
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.joins.columns import WitnessColumns
 from sardonyx.spark.joins.settings import worker_settings
-from sardonyx.spark.joins.timestamps import EventTimes, is_absent
+from sardonyx.spark.joins.timestamps import EventTimes
 from sardonyx.spark.joins.timing import JoinTimes, Timing
 from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.plans import is_random
@@ -85,8 +85,7 @@ class BucketJoins:
         core = worker_settings(settings, limits)
         self._log = BatchLog(checkpoint, core, allow_state_loss, pinned)
         self._small_times, self._warnings = SmallTimes(), WarningLog()
-        self._times = EventTimes(checkpoint, core["lateness_us"])
-        self._has_column = False
+        self._times = EventTimes(checkpoint)
         self._ids = ids
         self._repairs: list[Broadcast[bytes]] = []
         self._slot = Slot()
@@ -98,19 +97,14 @@ class BucketJoins:
         """The stored size of the largest bucket after the last batch."""
         self.times: JoinTimes | None = None
         """The largest timestamps, and times before which no deadline is due; None until the buckets have run."""
-        self.uncertain = Counter[JoinWarning]()
-        """As `BatchJoins.uncertain`."""
 
-    def attach(
-        self, documents: DataFrame, columns: tuple[str | Column | None, ...], ticks: DataFrame | None
-    ) -> DataFrame:
+    def attach(self, documents: DataFrame, columns: WitnessColumns, ticks: DataFrame | None) -> DataFrame:
         """The stream to write with `foreachBatch`, after `check_spark`. A row of `ticks` makes all buckets run."""
         _warn_if_random(documents)
         from sardonyx.spark.joins.buckets.processor import BucketProcessor
 
         slot = self._slot = Slot()
         self._plan, self._repairs = None, []
-        self._has_column = not is_absent(documents, columns[3])
 
         def route(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             if (task := slot.value()) is not None:
@@ -123,7 +117,7 @@ class BucketJoins:
                 yield task.tick()
 
         logged_route = logging_on_driver(route, documents.sparkSession)
-        routed = documents.select(*WitnessColumns(*columns).values).mapInArrow(for_workers(logged_route), PACKETS)
+        routed = documents.select(*columns.values).mapInArrow(for_workers(logged_route), PACKETS)
         if ticks is not None:
             routed = routed.union(ticks.mapInArrow(for_workers(tick), PACKETS))
         grouped = routed.groupBy("label")
@@ -142,7 +136,14 @@ class BucketJoins:
             )
 
     def run(
-        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex, timing: Timing
+        self,
+        batch: DataFrame,
+        batch_id: int,
+        offsets: bytes | None,
+        index: ShippedIndex,
+        timing: Timing,
+        *,
+        has_arrival: bool,
     ) -> tuple[DataFrame, DataFrame | None]:
         """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join."""
         spark, former, task = batch.sparkSession, self._plan, None
@@ -152,11 +153,12 @@ class BucketJoins:
         if (name := record["plan"]) is not None:
             if self._plan is None or self._plan[0] != name:
                 self._plan = name, spark.sparkContext.broadcast(self._log.plan(name))
-            witnesses = WitnessTask(index.reference(), record["settings"], record["arrival_us"])
-            was_dated = self._has_column and self._times.was_dated(batch_id)
+            witnesses = WitnessTask(
+                index.reference(), record["settings"], record["arrival_us"], has_arrival=has_arrival
+            )
             progress, advance_us, has_clock, advances = Timing.of_logged(record)
             task = BucketTask(
-                witnesses, record["buckets"], self._ids, *self._plan, was_dated, advance_us=advance_us,
+                witnesses, record["buckets"], self._ids, *self._plan, advance_us=advance_us,
                 progress=tuple(progress), has_clock=has_clock, advances=tuple(advances),
             )  # fmt: skip
             task = self._with_repairs(spark, batch_id, task, record["due"])
@@ -168,9 +170,7 @@ class BucketJoins:
         joined, reports = evaluate(batch.selectExpr(f"{_KIND} AS kind", f"{_CONTENT} AS content"))
         self._log.leave(batch_id, record, repairs_left(record["due"], reports))
         if reports:
-            kinds = {name: any(report[name] for report in reports) for name in ("has_dated", "has_undated")}
             self._times.note_time_zones(time_zones(record["settings"]))
-            self._times.note(batch_id, **kinds)
             self.times = join_times(reports)
             self.state_bytes = max(report["counts"]["join_state_bytes"] for report in reports)
         if must_fire_again(reports):
@@ -180,7 +180,6 @@ class BucketJoins:
             )
         self._small_times.see(latest_time(reports))
         self._warnings.add(warnings_of(reports))
-        self.uncertain = warnings_of(reports, "uncertain")
         counts: Counter[str] = Counter()
         for report in reports:
             counts.update(report["counts"])

@@ -33,7 +33,6 @@ from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scratch_directory
 from sardonyx.spark.joins.frames import FLAT
 from sardonyx.spark.joins.rows import error_rows, joined_rows
-from sardonyx.spark.joins.timestamps import undated_rows
 from sardonyx.spark.joins.timing import Advance
 from sardonyx.spark.portability import SPARK
 from sardonyx.spark.task_overhead import reduce_task_overhead
@@ -50,10 +49,9 @@ PACKETS = "label int, kind int, content binary"
 SERIAL = -1
 """The label of the serial bucket."""
 
-PARCEL, UNIQUE, REPEATED, REPORT, DATED, UNDATED, TICK = range(7)
+PARCEL, UNIQUE, REPEATED, REPORT, TICK = range(5)
 """Kinds of packet: witnesses for a bucket; joined rows; rows that another bucket may give too; counters, as JSON; and
-without content, that the timestamp column has a value, that a document has no timestamp, and that buckets are to run
-also without documents."""
+without content, that buckets are to run also without documents."""
 
 PACKET_BYTES = (1024 if SPARK >= (4, 1) else 64) * 1024
 """Size at which a packet is sent. Older Sparks put 10,000 rows into one Arrow batch, whatever their size."""
@@ -82,8 +80,6 @@ class BucketTask:
     plan_name: str | None = None
     saved_plan: Broadcast[bytes] | None = None
     """The plan of a stream. That of a table follows from the index alone."""
-    was_dated: bool = False
-    """Whether the timestamp column had a value in an earlier batch."""
     void: Broadcast[bytes] | None = None
     """The void marks of a stream's last batch, whose units are still in the state."""
     carried: tuple[Broadcast[bytes], ...] = ()
@@ -110,12 +106,10 @@ class BucketTask:
                 pending.update({label: bytearray() for label, _, _ in full})
                 yield _batch(full)
 
-        arrival_us, has_dated, has_undated = self.witnesses.arrival_us, False, False
+        arrival_us = self.witnesses.arrival_us
         for documents, witnesses, errors in self.witnesses.portions(joins, (tuple(each.columns) for each in batches)):
             readable, failures = documents.select(["stream", "timestamp"]).take(witnesses["document"]), [errors]
             lacks = are_undated(readable, self.witnesses.state["timestamps"])
-            has_dated |= readable["timestamp"].null_count < len(readable)
-            has_undated |= lacks.true_count > 0
             others = witnesses.filter(pc.invert(lacks)) if lacks.true_count else witnesses
             for undated, own in ((False, others), (True, witnesses.filter(lacks))):
                 start = 0
@@ -135,10 +129,6 @@ class BucketTask:
         for parcel in pending.values():
             parcel.extend(b"".join(entry for _, entry in extremes.values()))
         yield from flush(1)
-        if has_dated and not self.was_dated:
-            yield _batch([(label, DATED, b"") for label in pending])
-        if has_undated:
-            yield _batch([(SERIAL, UNDATED, b"")])
 
     def tick(self) -> pa.RecordBatch:
         """Packets that make every bucket run."""
@@ -152,10 +142,10 @@ class BucketTask:
 
     def join(self, label: int, packets: Iterable[Packet], state: BucketState | None) -> Iterator[Packet]:
         """Stage 2: join all packets of one bucket, with the `state` of a stream."""
-        parcels, signs = yield from _gather(packets)
+        parcels, has_tick = yield from _gather(packets)
         plan, _ = self._plan()
         number, lateness_us = labels(self.buckets).index(label), self.witnesses.state["lateness_us"]
-        if not len(parcels) and not signs & {DATED, TICK}:  # otherwise all buckets run
+        if not len(parcels) and not has_tick:  # otherwise all buckets run
             return
         void = self.skipped if self.void is None else self.void.value
         if state is not None and void:
@@ -164,31 +154,24 @@ class BucketTask:
             state.receive(plan, (segment.value for segment in self.carried), lateness_us)
         time = plan.time(lateness_us) if state is None else state.time(plan, lateness_us)
         segments = None if state is None else state.segments()
-        settings, is_dated = Extractor(self.witnesses.state).compiled, self.was_dated or DATED in signs
-        batch = (parcels, number, self.buckets, self.witnesses.arrival_us, is_dated)
+        settings = Extractor(self.witnesses.state).compiled
+        batch = (parcels, number, self.buckets, self.witnesses.arrival_us, False)
         timing = (self.progress, self.advance_us, self.has_clock, self.advances)
         bucket = plan.bucket(settings, *batch, time, segments, *timing, void)
-        has_repeated, warnings, uncertain = False, Counter[JoinWarning](), Counter[JoinWarning]()
+        has_repeated, warnings = False, Counter[JoinWarning]()
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):
-            if chunk["undated"]:
-                letters = _marked(undated_rows(chunk["document_ids"].take(chunk["undated"])))
-                yield from ((label, UNIQUE, content) for content in _pack([letters]))
             for kind, output in (
                 (UNIQUE, JoinOutput.of(chunk["unique"])),
                 (REPEATED, JoinOutput.of(chunk["repeated"])),
             ):
                 warnings = summarised(warnings + Counter(output.warnings))
                 if not output.is_empty:
-                    uncertain = summarised(uncertain + output.uncertain())
                     has_repeated |= kind == REPEATED
                     yield from ((label, kind, content) for content in _pack(self._rows(chunk, output)))
         summary = bucket.finish()
         report = {name: summary[name] for name in _REPORTED} | {
             "has_repeated": has_repeated,
-            "has_dated": DATED in signs,
-            "has_undated": UNDATED in signs,
             "warnings": [(*warning, count) for warning, count in warnings.items()],
-            "uncertain": [(*warning, count) for warning, count in uncertain.items()],
             "void": summary["void"].hex(),
             "tentative": summary["tentative"].hex(),
         }
@@ -297,13 +280,13 @@ def _murmur3(value: int) -> int:
     return word - (word >> 31 << 32)
 
 
-def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, tuple[pa.Array, set[int]]]:
-    """Return the parcels as one array of bytes, and the kinds of the packets without content; pass others on."""
+def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, tuple[pa.Array, bool]]:
+    """Return the parcels as one array of bytes, and whether there was a tick; pass other packets on."""
     with tempfile.TemporaryFile(dir=scratch_directory()) as file:
-        parcels, size, signs = [], 0, set()
+        parcels, size, has_tick = [], 0, False
         for packet in packets:
-            if packet[1] in (DATED, UNDATED, TICK):
-                signs.add(packet[1])
+            if packet[1] == TICK:
+                has_tick = True
                 continue
             if packet[1] != PARCEL:
                 yield packet
@@ -313,9 +296,9 @@ def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, tuple[pa.Array
                 file.writelines(parcels)
                 parcels.clear()
         if size <= SPILL_BYTES:
-            return byte_array(b"".join(parcels)), signs
+            return byte_array(b"".join(parcels)), has_tick
         file.flush()
-        return byte_array(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)), signs
+        return byte_array(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)), has_tick
 
 
 def _pack(batches: Iterable[pa.RecordBatch]) -> Iterator[bytes]:
