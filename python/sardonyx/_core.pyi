@@ -59,6 +59,7 @@ __all__ = [
     "parse_count",
     "parse_timestamp",
     "parse_timestamps",
+    "parse_written_time",
     "query_summary",
     "release_memory",
     "restore_lookups",
@@ -156,6 +157,9 @@ def decode(payload: bytes) -> str:
 
 def is_json(payload: bytes | str) -> bool:
     """Whether a document, or its head, begins with `{` or `[` after a byte order mark and white space."""
+
+def parse_written_time(text: str) -> tuple[int, int | None, bool]:
+    """A time as it is written: microseconds as if it were in UTC, its offset if any, and whether it is only a date."""
 
 def parse_timestamp(text: str, small_numbers: bool = True) -> int:
     """A time as microseconds since 1970; see `sardonyx.model.parse_time`. The `ValueError` does not repeat the text."""
@@ -552,6 +556,8 @@ class TimeZone:
     @staticmethod
     def from_tzif(content: bytes) -> TimeZone:
         """The zone in a file of the time zone database. Raises `ValueError` if the file is damaged."""
+    def offset_us(self, local_us: int, is_date: bool) -> int:
+        """The offset of a local time. Raises `ValueError` if the clocks repeat or skip it, unless it is a date."""
 
 @final
 class FieldReader:

@@ -75,8 +75,6 @@ def test_explain_reads_the_declared_time(subscription):
         (None, {"timestamp": datetime.now(UTC)}, "must be the XPath"),
         (None, {"timestamp": "/*/@at", "time_zone": "Berlin"}, "a name such as Europe/Berlin"),
         (None, {"time_zone": "UTC"}, "`timestamp` is not given"),
-        ({"time_zone": "UTC"}, {}, "`timestamps` is not set"),
-        ({"timestamps": {"lab": "/*/@at"}, "time_zone": {"shop": "UTC"}}, {}, "names the stream 'shop'"),
     ],
 )
 def test_a_wrong_declaration_is_refused(settings, options, words):

@@ -30,6 +30,13 @@ pub(crate) fn parse_timestamp(text: &str, small_numbers: bool) -> PyResult<i64> 
     time.map_err(|error| PyValueError::new_err(error.to_string()))
 }
 
+/// Reads a time from text as it is written: microseconds as if it were in UTC, its offset, and whether it is a date.
+#[pyfunction]
+pub(crate) fn parse_written_time(text: &str) -> PyResult<(i64, Option<i64>, bool)> {
+    let written = timestamps::parse_event_time(text).map_err(|error| PyValueError::new_err(error.to_string()))?;
+    Ok((written.local, written.zone, written.is_date))
+}
+
 /// [`parse_timestamp`] for a column; `None` if a text is no time.
 #[pyfunction]
 pub(crate) fn parse_timestamps(texts: PyArrowType<ArrayData>) -> PyResult<Option<PyArrowType<ArrayData>>> {

@@ -101,6 +101,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<json::JsonRun>()?;
     module.add_function(wrap_pyfunction!(notifications::content_ids, module)?)?;
     module.add_function(wrap_pyfunction!(arrivals::parse_timestamps, module)?)?;
+    module.add_function(wrap_pyfunction!(arrivals::parse_written_time, module)?)?;
     module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;
     Ok(())
 }

@@ -20,4 +20,8 @@ impl TimeZone {
     fn from_tzif(content: &[u8]) -> PyResult<TimeZone> {
         timestamps::TimeZone::from_tzif(content).map(TimeZone).map_err(PyValueError::new_err)
     }
+
+    fn offset_us(&self, local_us: i64, is_date: bool) -> PyResult<i64> {
+        self.0.offset_of(local_us, is_date).map_err(|error| PyValueError::new_err(error.to_string()))
+    }
 }

@@ -195,7 +195,7 @@ impl Scalar {
     }
 
     fn time(self, text: &str, notation: &Notation) -> Result<i128, Reason> {
-        let Written { local, zone } = match &notation.formats[..] {
+        let Written { local, zone, is_date } = match &notation.formats[..] {
             formats @ [_, ..] => formats.iter().find_map(|format| format.read(text)).ok_or_else(|| {
                 let quoted: Vec<String> = formats.iter().map(|format| format!("\"{format}\"")).collect();
                 format!("is no date in the format {}", quoted.join(" or "))
@@ -211,7 +211,7 @@ impl Scalar {
             (Scalar::Date, ..) if local % DAY != 0 => Err("has a time of day; use the type timestamp"),
             (Scalar::Date, ..) => Ok(local / DAY),
             (Scalar::LocalTimestamp, Some(_), _) => Err("has a time zone; use the type timestamp"),
-            (_, None, Some(time_zone)) => Some(local - time_zone.offset_of(local).map_err(local_time_reason)?)
+            (_, None, Some(time_zone)) => Some(local - time_zone.offset_of(local, is_date).map_err(local_time_reason)?)
                 .filter(|instant| MOMENTS.contains(instant))
                 .ok_or("is no timestamp of the years 1 to 9999"),
             _ => Ok(local - zone.unwrap_or(0)),

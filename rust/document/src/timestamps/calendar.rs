@@ -61,7 +61,7 @@ pub(super) fn parse_written(text: &str) -> Result<Written, TimeError> {
     let mut reader = Reader::new(text);
     let time = if reader.digits() >= 4 { reader.year_first() } else { reader.year_last() };
     let time = time.filter(|_| reader.rest.is_empty()).ok_or(reader.error)?;
-    Ok(Written { local: time + reader.zone.unwrap_or(0), zone: reader.zone })
+    Ok(Written { local: time + reader.zone.unwrap_or(0), zone: reader.zone, is_date: !reader.has_time })
 }
 
 pub(super) fn midnight(date: NaiveDate) -> i64 {
@@ -78,11 +78,13 @@ pub(super) struct Reader<'t> {
     error: TimeError,
     /// The offset from UTC, once one has been read.
     pub(super) zone: Option<i64>,
+    /// Whether a time of day has been read.
+    has_time: bool,
 }
 
 impl<'t> Reader<'t> {
     pub(super) fn new(text: &'t str) -> Self {
-        Reader { rest: text.as_bytes(), error: TimeError::Unknown, zone: None }
+        Reader { rest: text.as_bytes(), error: TimeError::Unknown, zone: None, has_time: false }
     }
 
     /// `2026-05-04T13:30:00Z`, `20260504T133000Z`, `20260504133000+0200`, `2026-W19-1`, `2026/05/04 13:30`.
@@ -179,6 +181,7 @@ impl<'t> Reader<'t> {
 
     /// The time of day, with or without separators, or as `13h30` or `13h30m15s`; minutes and seconds may be missing.
     fn time(&mut self) -> Option<i64> {
+        self.has_time = true;
         let is_basic = self.digits() > 2;
         let mut hour = self.number(1..=2)?;
         let separator = self.rest.first().copied().filter(|byte| b":.".contains(byte));

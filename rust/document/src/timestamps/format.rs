@@ -106,7 +106,7 @@ impl DateFormat {
             }
         }
         let day = date(year, month, day).filter(|_| reader.rest.is_empty())?;
-        let written = Written { local: midnight(day) + time, zone: reader.zone };
+        let written = Written { local: midnight(day) + time, zone: reader.zone, is_date: time == 0 };
         let is_valid = MOMENTS.contains(&written.local) && MOMENTS.contains(&written.instant());
         (is_valid && weekday.is_none_or(|named| named == i64::from(day.weekday().number_from_monday())))
             .then_some(written)

@@ -87,6 +87,8 @@ pub struct Written {
     pub local: i64,
     /// The offset from UTC in microseconds, if the text has one.
     pub zone: Option<i64>,
+    /// Whether the text has no time of day.
+    pub is_date: bool,
 }
 
 impl Written {

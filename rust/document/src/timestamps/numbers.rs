@@ -18,7 +18,8 @@ pub(super) fn parse(text: &str) -> Option<Result<Written, TimeError>> {
         return Some(Err(TimeError::Ambiguous("the comma may separate thousands or decimals; write a point, or none")));
     }
     let date = if is_negative { None } else { as_date(text, whole, decimals.is_some()) };
-    Some(date.unwrap_or_else(|| count(is_negative, whole, decimals).map(|local| Written { local, zone: Some(0) })))
+    let since_1970 = |local| Written { local, zone: Some(0), is_date: false };
+    Some(date.unwrap_or_else(|| count(is_negative, whole, decimals).map(since_1970)))
 }
 
 /// The date that digits such as `20260504` stand for; `None` if they are a count.

@@ -39,18 +39,21 @@ impl TimeZone {
         tz::TimeZone::tzif("", content).map(TimeZone).map_err(|error| error.to_string())
     }
 
-    /// The offset of a local time, both in microseconds.
+    /// The offset of a local time, both in microseconds. A date is the first moment of its day, so it has an offset
+    /// even if the clocks change at midnight.
     ///
     /// # Errors
     /// If a change of the clocks repeats or skips the local time.
-    pub fn offset_of(&self, local: i64) -> Result<i64, LocalTimeError> {
+    pub fn offset_of(&self, local: i64, is_date: bool) -> Result<i64, LocalTimeError> {
         // A `Timestamp` cannot hold the last hours of the year 9999, which documents use for "no end".
         let local = EPOCH.saturating_add(SignedDuration::from_secs(local.div_euclid(SECOND)));
-        match self.0.to_ambiguous_timestamp(local).offset() {
-            AmbiguousOffset::Unambiguous { offset } => Ok(i64::from(offset.seconds()) * SECOND),
-            AmbiguousOffset::Fold { .. } => Err(LocalTimeError::Repeated),
-            AmbiguousOffset::Gap { .. } => Err(LocalTimeError::Skipped),
-        }
+        let offset = match self.0.to_ambiguous_timestamp(local).offset() {
+            AmbiguousOffset::Unambiguous { offset } => offset,
+            AmbiguousOffset::Fold { before, .. } | AmbiguousOffset::Gap { before, .. } if is_date => before,
+            AmbiguousOffset::Fold { .. } => return Err(LocalTimeError::Repeated),
+            AmbiguousOffset::Gap { .. } => return Err(LocalTimeError::Skipped),
+        };
+        Ok(i64::from(offset.seconds()) * SECOND)
     }
 
     /// Whether `other` has this zone's offset at first, and at each of this zone's transitions.

@@ -123,7 +123,7 @@ impl TimestampPath {
             (Some(_), _) => Ok((written.instant(), Zone::Known)),
             (None, None) => Ok((written.local, if is_date { Zone::Irrelevant } else { Zone::Assumed })),
             (None, Some(time_zone)) => {
-                let time = written.local - time_zone.offset_of(written.local).map_err(|error| error.to_string())?;
+                let time = written.local - time_zone.offset_of(written.local, written.is_date).map_err(|error| error.to_string())?;
                 if MOMENTS.contains(&time) { Ok((time, Zone::Known)) } else { Err(TimeError::OutOfRange.to_string()) }
             }
         }
