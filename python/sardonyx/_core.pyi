@@ -502,7 +502,10 @@ class Index:
     @property
     def recompiled(self) -> bool:
         """Whether loading compiled the file's filters again instead of mapping them."""
-    def save(self, path: str) -> str:
+    @property
+    def time_settings(self) -> str:
+        """The text that the file was saved with, see `broker_files`; empty for an index that was not loaded."""
+    def save(self, path: str, time_settings: str = "") -> str:
         """Write the current generation to one file (atomically); returns its content hash (hex)."""
     @staticmethod
     def load(

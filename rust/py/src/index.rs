@@ -239,17 +239,22 @@ impl Index {
 
     #[getter]
     fn content_hash(&self) -> Option<String> {
-        self.origin.map(|origin| format!("{:032x}", origin.content_hash))
+        self.origin.as_ref().map(|origin| format!("{:032x}", origin.content_hash))
     }
 
     #[getter]
     fn file_format(&self) -> Option<u32> {
-        self.origin.map(|origin| origin.format)
+        self.origin.as_ref().map(|origin| origin.format)
     }
 
     #[getter]
     fn recompiled(&self) -> bool {
-        self.origin.is_some_and(|origin| origin.recompiled)
+        self.origin.as_ref().is_some_and(|origin| origin.recompiled)
+    }
+
+    #[getter]
+    fn time_settings(&self) -> &str {
+        self.origin.as_ref().map_or("", |origin| origin.time_settings.as_str())
     }
 
     fn __len__(&self) -> usize {
@@ -717,8 +722,9 @@ impl Index {
         statistics::profile(self, py, &documents, passes)
     }
 
-    fn save(&self, py: Python<'_>, path: PathBuf) -> PyResult<String> {
-        let checksum = work(py, || Ok(self.subscriptions.save(&path)?))?;
+    #[pyo3(signature = (path, time_settings=""))]
+    fn save(&self, py: Python<'_>, path: PathBuf, time_settings: &str) -> PyResult<String> {
+        let checksum = work(py, || Ok(self.subscriptions.save(&path, time_settings)?))?;
         Ok(format!("{checksum:032x}"))
     }
 

@@ -3,7 +3,8 @@
 //! It has two blocks (u64 length, bytes), each one Zstandard frame with a checksum. The first holds the schema, then
 //! groups of transformations and joins, and is read at every load. The second holds groups of filters, and is read only
 //! when the compiled layout is outdated. Since release 0.7.0, an index with joins has a third block, which holds their
-//! [placements](sardonyx_join::IndexPlacements) as one text. Inside, numbers are LEB128, and texts and lists follow their length.
+//! [placements](sardonyx_join::IndexPlacements) as one text. A fourth block may follow, with the broker's settings of
+//! time as one text; the third is then present too. Inside, numbers are LEB128, and texts and lists follow their length.
 //!
 //! ```text
 //! group   = context number, [context, if that number is new], list of 0 or 1 streams, list of pieces,
@@ -155,6 +156,22 @@ pub(super) fn placements(catalog: &[u8]) -> Read<IndexPlacements> {
         return Ok(IndexPlacements::default());
     }
     sardonyx_join::upgrade::index_placements(FrameReader(Reader::new(&decompress(blocks.block()?)?)).bytes()?)
+}
+
+/// The settings of time, which only Python interprets; empty if the catalog has none.
+pub(super) fn time_settings(catalog: &[u8]) -> Read<String> {
+    let mut blocks = Reader::new(catalog);
+    for _ in 0..3 {
+        if !blocks.is_empty() {
+            blocks.block()?;
+        }
+    }
+    if blocks.is_empty() {
+        return Ok(String::new());
+    }
+    let frame = decompress(blocks.block()?)?;
+    let text = FrameReader(Reader::new(&frame)).bytes()?.to_vec();
+    String::from_utf8(text).map_err(|_| Malformed("its settings of time are not text"))
 }
 
 fn decompress(frame: &[u8]) -> Read<Vec<u8>> {

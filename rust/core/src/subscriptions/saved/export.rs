@@ -17,7 +17,12 @@ use std::iter::once;
 const PLACEHOLDER: &str = "\"\0";
 
 /// The catalog of a view, whose filters are merged into one segment.
-pub(super) fn catalog(view: &View, filters: &Segment, schema: Option<&Schema>) -> io::Result<Vec<u8>> {
+pub(super) fn catalog(
+    view: &View,
+    filters: &Segment,
+    schema: Option<&Schema>,
+    time_settings: &str,
+) -> io::Result<Vec<u8>> {
     let mut catalog = Writer::default();
     let mut frame = FrameWriter::new()?;
     frame.text(schema.map(Schema::encode).unwrap_or_default())?;
@@ -41,9 +46,14 @@ pub(super) fn catalog(view: &View, filters: &Segment, schema: Option<&Schema>) -
     (0..tables.signature_count()).try_for_each(|number| writer.signature(&tables.signature(number)))?;
     writer.frame.finish(&mut catalog)?;
 
-    if !view.joins.is_empty() {
+    if !view.joins.is_empty() || !time_settings.is_empty() {
         let mut frame = FrameWriter::new()?;
         frame.text(view.joins.index_placements())?;
+        frame.finish(&mut catalog)?;
+    }
+    if !time_settings.is_empty() {
+        let mut frame = FrameWriter::new()?;
+        frame.text(time_settings)?;
         frame.finish(&mut catalog)?;
     }
     Ok(catalog.bytes)

@@ -37,7 +37,7 @@ pub struct Loading {
 }
 
 /// The file that subscriptions were loaded from.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Origin {
     /// The hash that saving returned, in whichever release.
     pub content_hash: u128,
@@ -45,18 +45,21 @@ pub struct Origin {
     pub format: u32,
     /// Whether its filters were compiled again instead of mapped.
     pub recompiled: bool,
+    /// The text that saving was given.
+    pub time_settings: String,
 }
 
 impl Subscriptions {
-    /// Writes the current state to one file, atomically; returns the checksum of its content.
+    /// Writes the current state and a broker's `time_settings` to one file, atomically; returns the checksum of its
+    /// content.
     ///
     /// # Errors
     /// Those of the file system; of kind `FileTooLarge` if it outgrew what one segment can number.
-    pub fn save(&self, path: &Path) -> std::io::Result<u128> {
+    pub fn save(&self, path: &Path, time_settings: &str) -> std::io::Result<u128> {
         let view = self.view();
         let merged = view.filters.merged();
         let filters = merged.map_err(|error| std::io::Error::new(std::io::ErrorKind::FileTooLarge, error))?;
-        filters.image().save(path, &export::catalog(&view, &filters, self.schema())?)
+        filters.image().save(path, &export::catalog(&view, &filters, self.schema(), time_settings)?)
     }
 
     /// Loads a file of this or an earlier release, without changing it. The limits of `compiling` apply to later
@@ -78,7 +81,8 @@ impl Subscriptions {
         if recompiled && !loading.verify {
             file.verify()?;
         }
-        let origin = Origin { content_hash: file.content_hash(), format: file.format(), recompiled };
+        let time_settings = read_time_settings(&file).map_err(damaged)?;
+        let origin = Origin { content_hash: file.content_hash(), format: file.format(), recompiled, time_settings };
         let (others, schema) = read_others(&file).map_err(damaged)?;
         let placements = read_placements(&file).map_err(damaged)?;
         if compiling.schema.is_none() && !schema.is_empty() {
@@ -147,6 +151,13 @@ fn read_placements(file: &IndexFile) -> Read<IndexPlacements> {
         return Ok(IndexPlacements::default());
     }
     catalog::placements(file.catalog()?)
+}
+
+fn read_time_settings(file: &IndexFile) -> Read<String> {
+    if Legacy::new(file.format(), file.bytes()).is_some() {
+        return Ok(String::new());
+    }
+    catalog::time_settings(file.catalog()?)
 }
 
 fn read_filters(file: &IndexFile) -> Read<Entries> {
