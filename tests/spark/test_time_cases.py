@@ -11,7 +11,7 @@ pytest.importorskip("pyspark")
 
 from sardonyx import Subscription
 from sardonyx.spark import PipelineSettings, join, match_each_batch, matcher, publish_each_batch, run_pipeline
-from sardonyx.spark.column.functions import time_columns
+from sardonyx.spark.column.times import time_columns
 from tests.service.conftest import client_of, make
 from tests.support.kafka_admin import until
 
@@ -98,5 +98,7 @@ def test_a_pipeline(spark, frame, tmp_path):
 
 def test_numbers_become_times_or_the_texts_of_the_table(frame):
     numbers = frame.limit(1).selectExpr(f"{SECONDS * 1000} AS a", f"double({SECONDS}) AS b", "double('NaN') AS c")
-    row = numbers.select(*(column for name in numbers.columns for column in time_columns(name))).first()
-    assert tuple(row) == (None, VALID["milliseconds"], SECONDS * 10**6, None, None, "NaN")
+    row = numbers.select(
+        *(column for name in numbers.columns for column in time_columns(numbers[name], session_zone="UTC"))
+    ).first()
+    assert tuple(row) == (None, f"UTC {VALID['milliseconds']}", SECONDS * 10**6, None, None, "UTC NaN")

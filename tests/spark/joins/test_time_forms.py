@@ -1,5 +1,8 @@
 """Timestamp columns of text and of whole numbers are read as all other event times are."""
 
+import json
+from datetime import datetime
+
 import pytest
 
 pytest.importorskip("pyspark")
@@ -8,9 +11,12 @@ from pyspark.sql.functions import lit
 
 from sardonyx import JoinSettings, Subscription
 from sardonyx.errors import SettingsError
-from sardonyx.spark import join
+from sardonyx.spark import PipelineSettings, join, read_results, run_pipeline
+from sardonyx.spark.column.times import read_time
+from tests.spark.spark_support import configured, drop
 
 SOON = Subscription("soon", "/on->a[@k->x] FOLLOWED BY{x = y, 5 min} /off[@k->y]", "xscl", ignore_namespaces=True)
+UNANSWERED = "/on[@k->x] NOT FOLLOWED BY{x = y, 5 min} /off[@k->y]"
 
 
 @pytest.mark.parametrize("kind", ["string", "bigint"])
@@ -48,3 +54,35 @@ def test_a_table_without_a_time_is_refused(spark: SparkSession) -> None:
             join(frame, [SOON], payload="xml", document_id="id", timestamp=timestamp)
     with pytest.raises(SettingsError, match=r"stream=lit\('lab'\)"):
         join(frame, [SOON], payload="xml", document_id="id", joins=JoinSettings(timestamps={"lab": "/*/@at"}))
+
+
+@pytest.mark.parametrize(
+    ("time_zone", "in_pipeline", "offset"),
+    [(None, False, "-05:00"), ("Asia/Tokyo", False, "+09:00"), (None, True, "Z"), ({"lab": "+02:00"}, True, "+02:00")],
+)
+def test_every_notation_and_until_are_read_in_one_zone(spark: SparkSession, tmp_path, time_zone, in_pipeline, offset):
+    """A pipeline's SQL runs in UTC, whatever the zone of the session."""
+    times = ["2026-05-04 09:00:00", "2026/05/04 09:00", "20260504090000", f"2026-05-04T09:00:00{offset}"]
+    times.append(f"2026-05-04T09:00:01{offset}")  # its deadline is after `until`
+    rows = [{"id": str(number), "xml": f"<on k='{number}'/>", "at": time} for number, time in enumerate(times)]
+    drop(tmp_path / "in", "rows.json", "\n".join(map(json.dumps, rows)))
+    drop(tmp_path, "s.json", json.dumps([{"id": "j", "language": "xscl", "query": UNANSWERED}]))
+    columns = {"payload": "xml", "document_id": "id", "timestamp": "at"}
+    until = datetime.fromisoformat("2026-05-04T09:05")
+    options = {"joins": JoinSettings(time_zone=time_zone), "joins_on": "driver", "until": until}
+    with configured(spark, {"spark.sql.session.timeZone": "America/Chicago"}):
+        if in_pipeline:
+            source = {"path": f"{tmp_path}/in", "format": "json", "stream": "lab", **columns}
+            places = {"subscriptions": f"{tmp_path}/s.json", "sink": f"{tmp_path}/out"}
+            run_pipeline(PipelineSettings(source=source, **places, **options), spark=spark)
+            joined = read_results(spark, tmp_path / "out")
+        else:
+            joined = join(spark.read.json(f"{tmp_path}/in"), tmp_path / "s.json", **columns, **options)
+        found = sorted(map(tuple, joined.selectExpr("document_id", "unix_seconds(due)").collect()))
+    assert found == [(name, datetime.fromisoformat(f"2026-05-04T09:05{offset}").timestamp()) for name in "0123"]
+
+
+def test_a_zone_that_only_java_knows_fails_only_local_times() -> None:
+    assert read_time(b"PST Mon, 04 May 2026 12:00:00 GMT") == read_time(b"GMT+8 2026/05/04 20:00")
+    with pytest.raises(ValueError, match="the session's zone 'PST' is unknown"):
+        read_time(b"PST 2026/05/04 09:00")

@@ -9,8 +9,9 @@ import pyarrow as pa
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.rows import not_utf8
-from sardonyx.model import parse_time, to_microseconds
+from sardonyx.model import to_microseconds
 from sardonyx.spark.column.compressed import unpacked
+from sardonyx.spark.column.times import read_time
 from sardonyx.spark.task_overhead import reusing_batch_memory
 from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference, structs
 
@@ -106,7 +107,7 @@ def _with_times(documents: pa.RecordBatch) -> pa.RecordBatch:
     for row, text in enumerate(documents.column("undated").cast(pa.large_binary()).to_pylist()):
         if text is not None:
             try:
-                times[row] = to_microseconds(parse_time(text.decode(errors="replace")))
+                times[row] = to_microseconds(read_time(text))
             except ValueError as error:
                 faults[row] = f"in the {name} column, {error}"
     dated = documents.set_column(names.index(name), name, pa.array(times, pa.int64()))

@@ -30,8 +30,8 @@ from sardonyx.spark.column.population import Population, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import input_streams, warn_without_stream
 from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
+from sardonyx.spark.column.times import time_columns
 from sardonyx.spark.column.udf import column_function, sql_function
-from sardonyx.spark.portability import try_timestamp
 from sardonyx.spark.schemas import MATCHES, REASON
 
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
@@ -207,24 +207,13 @@ def as_text(given: str | Column | None) -> Column:
     return as_column(given).cast("string")
 
 
-def time_columns(given: str | Column | None) -> tuple[Column, Column]:
-    """A user's column of times as microseconds since 1970, and the text of each value that the task must parse.
-
-    Neither expression fails on an invalid value, with ANSI mode on or off.
-    """
-    time = as_column(given)
-    # Spark would take every whole number for seconds, also 20260504 and milliseconds. The task reads those.
-    time_us = sf.when(~sf.typeof(time).isin("int", "bigint"), sf.unix_micros(try_timestamp(time)))
-    return time_us, sf.when(time_us.isNull(), time.cast("string"))
-
-
 def _arrival_columns(given: str | Column | datetime | None, default: Column) -> tuple[Column, ...]:
     """The arrival in microseconds, and for a column also the texts to parse. A moment without a zone is in UTC."""
     if given is None:
         return (sf.unix_micros(default),)
     if isinstance(given, datetime):
         return (sf.lit(to_microseconds(given)).cast("long"),)
-    time_us, text = time_columns(given)
+    time_us, text = time_columns(as_column(given))
     return sf.coalesce(time_us, sf.unix_micros(default)), text
 
 

@@ -8,13 +8,13 @@ from pyspark.sql import DataFrame
 
 from sardonyx.spark.job_descriptions import described
 
-__all__ = ["log_uncertain_rows"]
+__all__ = ["without_uncertainty"]
 
 _LOG = logging.getLogger("sardonyx")
 
 
-def log_uncertain_rows(joined: DataFrame) -> None:
-    """Count the marked rows of joins, and name the first. Call it before the column is dropped."""
+def without_uncertainty(joined: DataFrame) -> DataFrame:
+    """The rows of joins without that column. A job counts the marked rows, for a warning that names the first."""
     marked = joined.where("uncertainty IS NOT NULL")
     with described("looking for uncertain notifications", joined.sparkSession):
         count, first = marked.selectExpr("count(*)", "min(struct(notification_id, uncertainty))").collect()[0]
@@ -25,3 +25,4 @@ def log_uncertain_rows(joined: DataFrame) -> None:
             f"{count:,}",
             *first,
         )
+    return joined.drop("uncertainty")

@@ -1,12 +1,14 @@
-"""Whether the settings of a pipeline give its joins a time."""
+"""Whether the settings of a pipeline give its joins a time, and in which zone."""
 
 from __future__ import annotations
 
+from sardonyx.spark.joins.columns import LocalZones
 from sardonyx.spark.joins.timestamps import TimeSource
 from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.settings.tuning import sql_settings
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
 
-__all__ = ["time_source"]
+__all__ = ["local_zones", "time_source"]
 
 _STORED_FORMATS = (*FILE_SOURCES, "cloudfiles", "delta", "iceberg")
 
@@ -35,3 +37,8 @@ def time_source(settings: PipelineSettings) -> TimeSource:
             f"their time, as in joins: {{timestamps: {{{source.stream or 'shop'}: /*/@at}}}}"
         )
     return TimeSource(has_arrival, f"{fault}. {otherwise}", [source.stream] if source.stream_column is None else None)
+
+
+def local_zones(settings: PipelineSettings) -> LocalZones:
+    """A pipeline does not depend on the zone of the session that runs it."""
+    return LocalZones(settings.joins.time_zone, sql_settings(settings)["spark.sql.session.timeZone"])

@@ -12,8 +12,9 @@ from pyspark.sql import functions as sf
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.kafka.records import Received, read_record
-from sardonyx.model import DeadLetter, from_microseconds, parse_time
-from sardonyx.spark.column.functions import as_column, as_text, time_columns
+from sardonyx.model import DeadLetter, from_microseconds
+from sardonyx.spark.column.functions import as_column, as_text
+from sardonyx.spark.column.times import read_time, time_columns
 from sardonyx.spark.sources.kafka_frames import check_records, headers_of
 
 __all__ = ["messages_of", "select_records", "select_rows"]
@@ -45,7 +46,7 @@ def _sent() -> Column:
 def _times(timestamp: str | Column | None) -> list[Column]:
     if timestamp is None:
         return []
-    time_us, text = time_columns(timestamp)
+    time_us, text = time_columns(as_column(timestamp))
     return [time_us.alias("time_us"), text.cast("binary").alias("time_text")]
 
 
@@ -100,7 +101,7 @@ def _with_time(message: Message, time_us: int | None, text: bytes | None) -> Mes
         return message
     try:
         if text is not None:
-            return message._replace(timestamp=parse_time(text.decode(errors="replace")))
+            return message._replace(timestamp=read_time(text))
         return message if time_us is None else message._replace(timestamp=from_microseconds(time_us))
     except OverflowError:
         return message._replace(fault=DeadLetter("timestamp", "the row's timestamp is not in the years 1 to 9999"))

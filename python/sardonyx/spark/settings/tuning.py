@@ -9,7 +9,7 @@ from sardonyx.spark.portability import is_local
 from sardonyx.spark.session import BATCH_SIZES
 from sardonyx.spark.settings import PipelineSettings
 
-__all__ = ["source_session", "tuning"]
+__all__ = ["source_session", "sql_settings", "tuning"]
 
 _SQL_SETTINGS = {
     "spark.sql.session.timeZone": "UTC",
@@ -56,7 +56,11 @@ def tuning(spark: SparkSession, settings: PipelineSettings, *, has_local_documen
     return defaults | {name: value for name, value in settings.spark.items() if name in wanted}
 
 
+def sql_settings(settings: PipelineSettings) -> dict[str, str]:
+    """The settings of Spark under which a pipeline's source and its expressions are interpreted."""
+    return {name: settings.spark.get(name, value) for name, value in _SQL_SETTINGS.items()}
+
+
 def source_session(spark: SparkSession, settings: PipelineSettings, *, has_local_documents: bool) -> SparkSession:
     """The private session that analyses a pipeline's source and its expressions."""
-    interpreted = {name: settings.spark.get(name, value) for name, value in _SQL_SETTINGS.items()}
-    return cloned(spark, interpreted | tuning(spark, settings, has_local_documents=has_local_documents))
+    return cloned(spark, sql_settings(settings) | tuning(spark, settings, has_local_documents=has_local_documents))

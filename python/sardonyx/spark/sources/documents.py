@@ -239,10 +239,10 @@ def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles,
             documents = parts.select(*columns, "error", *["suffix"] * ("headers" in columns)).drop("content_type")
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
-    if source.timestamp and (
-        settings.prefilter or not isinstance(documents.schema["timestamp"].dataType, IntegralType)
-    ):
-        documents = _in_session_zone(documents)  # whole numbers stay: joins tell dates, seconds and milliseconds apart
+    # Joins read whole numbers themselves, to tell dates, seconds and milliseconds apart, and apply their `time_zone`.
+    is_read_by_joins = settings.joins.time_zone or isinstance(documents.schema["timestamp"].dataType, IntegralType)
+    if source.timestamp and (settings.prefilter or not is_read_by_joins):
+        documents = _in_session_zone(documents)
     if settings.joins.timestamps and source.is_of_transport("timestamp") and not settings.prefilter:
         documents = documents.withColumn("timestamp", transport_time(settings.joins))
     if _STATED_TIME in columns:

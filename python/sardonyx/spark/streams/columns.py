@@ -7,7 +7,7 @@ from typing import NamedTuple
 from pyspark.sql import Column, DataFrame, SparkSession
 
 from sardonyx.settings import JoinSettings, Limits
-from sardonyx.spark.joins.columns import WitnessColumns
+from sardonyx.spark.joins.columns import SESSION_ZONE, LocalZones, WitnessColumns
 from sardonyx.spark.sources.kafka_frames import RecordColumns, check_records, warn_of_options
 
 __all__ = ["DocumentColumns", "KafkaColumns", "StreamColumns"]
@@ -25,7 +25,8 @@ class DocumentColumns(NamedTuple):
 class StreamColumns:
     """The columns of a stream that has named them. Not thread-safe."""
 
-    def __init__(self, named: DocumentColumns) -> None:
+    def __init__(self, named: DocumentColumns, zones: LocalZones = SESSION_ZONE) -> None:
+        self._zones = zones
         self.named = named
         """The columns of the DataFrame that `add_to` has returned last."""
         self._for_joins: tuple[SparkSession, DocumentColumns, WitnessColumns] | None = None
@@ -44,7 +45,7 @@ class StreamColumns:
         """The columns that joins read. They are reused, because making them takes many calls to the JVM."""
         session, known = SparkSession.active(), self._for_joins
         if known is None or known[0] is not session or known[1] is not self.named:
-            known = self._for_joins = session, self.named, WitnessColumns(*self.named)
+            known = self._for_joins = session, self.named, WitnessColumns(*self.named, self._zones)
         return known[2]
 
 
@@ -53,7 +54,7 @@ class KafkaColumns(StreamColumns):
 
     def __init__(self, given: DocumentColumns, joins: JoinSettings, limits: Limits) -> None:
         """The `given` stream and timestamp outrank the headers of a record."""
-        super().__init__(given)
+        super().__init__(given, LocalZones(joins.time_zone))
         self._given, self._joins, self._limits = given, joins, limits
         self._reader: tuple[tuple[SparkSession, list[str]], RecordColumns] | None = None
 

@@ -24,6 +24,7 @@ from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.job_descriptions import described
 from sardonyx.spark.joins import JoinsOn
+from sardonyx.spark.joins.columns import LocalZones
 from sardonyx.spark.portability import uses_connect
 from sardonyx.spark.sources.kafka_frames import takes_records
 from sardonyx.spark.sources.skipped.checks import SourceState
@@ -123,7 +124,8 @@ def match_each_batch(
     limits, typed_fields = given_limits(limits), given_fields(fields)
     named = DocumentColumns(payload, document_id, stream, timestamp)
     is_kafka = takes_records(payload, document_id)
-    columns = KafkaColumns(named, settings or JoinSettings(), limits) if is_kafka else StreamColumns(named)
+    times = settings or JoinSettings()
+    columns = KafkaColumns(named, times, limits) if is_kafka else StreamColumns(named, LocalZones(times.time_zone))
     place = locate(checkpoint)
     followed = FollowedSubscriptions(
         subscriptions, place.folder / OWN_DIRECTORY, limits, dtd, allow_empty=allow_empty_subscriptions

@@ -21,7 +21,7 @@ from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins, check_spark
 from sardonyx.spark.joins.deadlines import has_deadlines
-from sardonyx.spark.joins.doubts import log_uncertain_rows
+from sardonyx.spark.joins.doubts import without_uncertainty
 from sardonyx.spark.joins.state_files import oldest_batch
 from sardonyx.spark.joins.timestamps import TimeSource
 from sardonyx.spark.joins.timing import Timing
@@ -303,9 +303,7 @@ class StreamJoins:
         """The rows of joins without the columns that the sink does not expect."""
         rows = only_of_joins(rows)
         if not self._has_columns["with_uncertainty"]:
-            if not is_known_empty:
-                log_uncertain_rows(rows)
-            rows = rows.drop("uncertainty")
+            rows = rows.drop("uncertainty") if is_known_empty else without_uncertainty(rows)
         return rows if self._has_columns["with_kind"] else rows.drop(*KIND_AND_DUE.names)
 
     def _has_deadlines(self, generation: Generation) -> bool:
