@@ -16,6 +16,7 @@ import pytest
 
 from sardonyx import Broker, Limits, errors
 from sardonyx.generations import pin, publish_generation, unpin
+from sardonyx.joins.undated import are_undated
 from sardonyx.model import Notification
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings
@@ -174,6 +175,7 @@ class Driver:
         parts = pa.chunked_array(list(task([tuple(columns)])), arrow_type(WITNESSES)).combine_chunks()
         found = dict(zip(("timestamp_us", "witnesses", "errors"), parts.flatten(), strict=True))
         rows = pa.table({"document_id": documents["document_id"], "stream": documents["stream"], **found})
+        rows = rows.append_column("undated", are_undated(documents, self.settings.timestamps))
         assert pc.sum(pc.list_value_length(rows["errors"]), min_count=0).as_py() == 0
         joined = self.joins.join(number, generation, self.now_us, rows, timing or Timing())
         output, ids = joined.output, joined.witnesses["document_id"].combine_chunks()

@@ -37,7 +37,10 @@ _LOG = logging.getLogger("sardonyx")
 
 
 def witness_table(rows: pa.Table) -> pa.Table:
-    """Documents with their witnesses as the core takes them, numbered as they come."""
+    """Documents with their witnesses as the core takes them, numbered as they come.
+
+    The column `undated` says whether a timestamp is only the document's arrival.
+    """
     columns: dict[str, Any] = {name: rows.column(name) for name in WITNESSES.names[1:]}
     return pa.table({"document": pa.array(range(rows.num_rows), pa.uint32()), **columns}).cast(WITNESSES)
 

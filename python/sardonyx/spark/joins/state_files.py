@@ -36,6 +36,7 @@ WITNESSES = pa.schema(
         ("stream", pa.string()),
         ("timestamp_us", pa.int64()),
         ("witnesses", pa.large_binary()),
+        ("undated", pa.bool_()),
     ]
 )
 METADATA = b"sardonyx"

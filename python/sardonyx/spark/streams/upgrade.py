@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyspark.sql import SparkSession
 
 from sardonyx import _core
@@ -250,6 +251,12 @@ def _with_witnesses(table: pa.Table, encoded: Sequence[bytes]) -> pa.Table:
     return table.drop_columns("witnesses").append_column("witnesses", pa.array(encoded, pa.large_binary()))
 
 
+def _with_undated(witnesses: pa.Table, arrival_us: int | None) -> pa.Table:
+    """Until 0.7.0, an undated document was logged with the arrival of its batch, and without a flag."""
+    is_arrival = pc.equal(witnesses["timestamp_us"], pa.scalar(arrival_us, pa.int64()))
+    return witnesses.append_column("undated", is_arrival.fill_null(False))
+
+
 def _former_placements(
     files: StateFiles, index: _core.Index, numbering: int, state: bytes | None, earlier: list[tuple[int, Generation]]
 ) -> bytes:
@@ -266,7 +273,7 @@ def _placed_batch(index: _core.Index, witnesses: pa.Table, about: Mapping[str, A
         index.join_placements(),
         about["settings"],
         about["arrival_us"],
-        _with_witnesses(witnesses, encoded),
+        _with_undated(_with_witnesses(witnesses, encoded), about["arrival_us"]),
         Timing.of_logged(about),
         InputOutage(*about["outage"]) if about["outage"] else None,
     )
