@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from itertools import islice
 from typing import Any, Protocol
 
 import pyarrow as pa
@@ -24,6 +25,8 @@ from sardonyx.joins.batches import BatchTables, DerivedMatches
 from sardonyx.joins.broker_clock import BrokerClock
 from sardonyx.joins.declared_times import ALL_STREAMS
 from sardonyx.joins.engine import JoinEngine, Matching
+from sardonyx.joins.file_times import FileTimes
+from sardonyx.joins.iterator_holds import IteratorHold, IteratorHolds
 from sardonyx.joins.output import Joined, JoinOutput, sharing
 from sardonyx.joins.reception import Arrived, Reception, document_columns, unnamed
 from sardonyx.losses import LossLog
@@ -38,6 +41,10 @@ __all__ = ["Batches", "Routes", "documents_at_once", "processors"]
 
 _PUBLISH_DOCUMENTS = 1024
 """How many documents are published at a time; enough to keep all threads at work, little to hold."""
+_PART_BYTES = 32 * 1024 * 1024
+"""A part of an iterator also ends at this size, or at a sixteenth of `JoinSettings.state_bytes`."""
+_STATE_BYTES_PER_DOCUMENT = 512
+"""Roughly what the join state needs for a document besides its text."""
 _SMALL_DOCUMENTS, _SMALL_BYTES = 4096, 1 << 20
 """So many rows of a table are published at a time if they fit into so many bytes, since each call has a fixed cost."""
 _MEANT_COLUMNS = {
@@ -119,6 +126,20 @@ class _Report:
         self._notifications: list[Notification] = []
         self._derived: list[Document] = []
         self.letters: list[DeadLetter] = []
+        self._doubted = 0
+
+    def add_report(self, report: PublishReport) -> None:
+        self._notifications += report.notifications
+        self.letters += report.dead_letters
+        self._derived += report.derived
+
+    def doubt_deadlines(self) -> None:
+        """Mark the results of all deadlines so far as uncertain, since they fired before some of the input."""
+        self._notifications[self._doubted :] = [
+            each if each.due is None or each.uncertainty else replace(each, uncertainty="unread_input")
+            for each in self._notifications[self._doubted :]
+        ]
+        self._doubted = len(self._notifications)
 
     def add_matches(self, report: MatchReport, documents: Sequence[Document]) -> None:
         names = [document.document_id for document in documents]
@@ -154,8 +175,19 @@ class Batches:
     """Matches and publishes for one `Broker`, whose methods describe the arguments. Thread-safe."""
 
     def __init__(
-        self, engine: JoinEngine, settings: BrokerSettings, repairer: Repairer, matcher: MatcherName, losses: LossLog
+        self,
+        engine: JoinEngine,
+        settings: BrokerSettings,
+        repairer: Repairer,
+        matcher: MatcherName,
+        losses: LossLog,
+        file_times: FileTimes,
     ) -> None:
+        self._settings = settings
+        self._file_times = file_times
+        self.holds = IteratorHolds(engine)
+        self._unreturned: deque[PublishReport] = deque()
+        """The results of calls that ended in an exception. Joins would not give them a second time."""
         self._index, self._engine = engine.index, engine
         self._reception = Reception(settings.joins, dates_all_streams=ALL_STREAMS in engine.settings)
         self._repairer, self._matcher = repairer, matcher
@@ -252,39 +284,104 @@ class Batches:
         documents: Iterable[Any],
         ids: NotificationIds,
         threads: int | None,
-        together: bool,
+        together: bool | None,
         routes: Routes | None,
         shares: int,
     ) -> PublishReport:
         """As `Broker.publish_many`."""
-        found, count = _Report(ids), 0
+        found = _Report(ids)
+        self._add_unreturned(found)
         items = (each if type(each) is Document else payloads.to_publish(each, self._limits) for each in documents)
-        remaining = iter(list(items)) if isinstance(documents, Sequence) else items
-        while given := list(remaining if together else islice(remaining, _PUBLISH_DOCUMENTS)):
-            count += len(given)
-            chunk = [each for each in given if isinstance(each, Document)]
-            if len(chunk) < len(given):
-                found.letters += (each for each in given if isinstance(each, DeadLetter))
-            if not chunk:
-                continue
-            # Everything is matched and joined with the subscriptions of one moment.
-            view, now = self._index.view(), datetime.now(UTC)
-            if not self._joins(view):
-                found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
-                continue
+        publish = partial(self._publish_part, found, together is not False, threads, routes, shares)
+        try:
+            if together or isinstance(documents, Sequence):
+                given = list(items)
+                is_one_unit = together is not False and given and self._joins(self._index.view())
+                length = len(given) if is_one_unit else _PUBLISH_DOCUMENTS
+                for start in range(0, len(given), length):
+                    publish(given[start : start + length], None)
+                return found.report(len(given))
+            hold = IteratorHold(self.holds, self._settings) if together is None else None
+            return found.report(self._publish_iterator(items, publish, hold))
+        except BaseException as error:
+            report = found.report(0)
+            if self._engine.has_joined and (report.notifications or report.dead_letters):
+                self._unreturned.append(report)
+                error.add_note("the next call that publishes or advances returns the notifications so far")
+            raise
+
+    def _publish_iterator(
+        self,
+        items: Iterator[Document | DeadLetter],
+        publish: Callable[[list[Document | DeadLetter], IteratorHold | None, bool], None],
+        hold: IteratorHold | None,
+    ) -> int:
+        """Returns the number of items."""
+        most_bytes = min(_PART_BYTES, self._settings.joins.state_bytes // 16)
+        part: list[Document | DeadLetter] = []
+        count = size = 0
+        try:
+            while True:
+                try:
+                    item = next(items, None)
+                except BaseException:
+                    if self._index.view().joins:  # the rest may still be published, so no deadline fires
+                        publish(part, hold, False)
+                    raise
+                if item is None:
+                    publish(part, hold, True)
+                    return count
+                if size > most_bytes or len(part) >= _PUBLISH_DOCUMENTS:
+                    publish(part, hold, False)
+                    part = []
+                    size = 0
+                part.append(item)
+                count += 1
+                size += _STATE_BYTES_PER_DOCUMENT + (len(item.payload or b"") if isinstance(item, Document) else 0)
+        finally:
+            if hold is not None:
+                hold.release()
+
+    def _publish_part(
+        self,
+        found: _Report,
+        together: bool,
+        threads: int | None,
+        routes: Routes | None,
+        shares: int,
+        given: list[Document | DeadLetter],
+        hold: IteratorHold | None,
+        is_last: bool = True,
+    ) -> None:
+        chunk = [each for each in given if isinstance(each, Document)]
+        # Everything is matched and joined with the subscriptions of one moment.
+        view, now = self._index.view(), datetime.now(UTC)
+        if has_joins := bool(chunk) and self._joins(view):
             chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
-            self._clock.see(chunk)
-            arrived = self._reception.receive(chunk, now)
-            output = self._join(arrived, together, threads, shares, routes)
-            if self.watch.is_waiting:
-                self.watch.see_documents(chunk, has_matched=_has_matched(output))
-            is_text = arrived.texts is not None and output.matched[1].num_rows
-            unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
-            found.add_tables(self._repairer.advised(output.matched, arrived.payloads, arrived.texts), chunk, unreadable)
-            if arrived.ids.null_count:
-                found.letters += unnamed(chunk)
-            found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))
-        return found.report(count)
+            chunk = self._file_times.dated(chunk)
+        if len(chunk) < len(given):
+            found.letters += (each for each in given if isinstance(each, DeadLetter))
+        if not has_joins:
+            if chunk:
+                found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
+            return
+        self._clock.see(chunk)
+        if hold is not None and is_last:
+            hold.release()
+        elif hold is not None:
+            hold.hold(chunk)
+        arrived = self._reception.receive(chunk, now)
+        output = self._join(arrived, together, threads, shares, routes)
+        if hold is not None and hold.has_yielded and "late_document" in output.errors["kind"].to_pylist():
+            found.doubt_deadlines()
+        if self.watch.is_waiting:
+            self.watch.see_documents(chunk, has_matched=_has_matched(output))
+        is_text = arrived.texts is not None and output.matched[1].num_rows
+        unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
+        found.add_tables(self._repairer.advised(output.matched, arrived.payloads, arrived.texts), chunk, unreadable)
+        if arrived.ids.null_count:
+            found.letters += unnamed(chunk)
+        found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))
 
     def publish_columns(
         self, documents: DocumentColumns, ids: NotificationIds, shares: int
@@ -303,11 +400,12 @@ class Batches:
             yield part, MatchReport(*tables, len(part), 0, timedelta(), 0), found.report(len(part))
 
     def publish_table(
-        self, documents: pa.Table, ids: NotificationIds, threads: int | None, together: bool, with_uncertainty: bool
+        self, documents: pa.Table, ids: NotificationIds, threads: int | None, together: bool
     ) -> PublishTables:
         """As `Broker.publish_batch`."""
-        table, found = self._document_columns(documents, makes_ids=True), BatchTables(ids, with_uncertainty)
-        for rows in [table] if together and table.num_rows else _slices(table):
+        table, found = self._document_columns(documents, makes_ids=True), BatchTables(ids)
+        is_one_unit = together and table.num_rows > 0 and self._joins(self._index.view())
+        for rows in [table] if is_one_unit else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
             if self._joins(view):
                 self._clock.see_table(rows, documents.schema)
@@ -325,6 +423,7 @@ class Batches:
             if self.watch.is_waiting:
                 self.watch.see_columns(arrived.payloads, arrived.streams, has_matched=has_matched)
             self._repairer.count(repairs, arrived.ids)
+        self._add_unreturned(found)
         return found.report(table.num_rows)
 
     def _document_columns(self, table: pa.Table, *, makes_ids: bool) -> pa.Table:
@@ -345,17 +444,22 @@ class Batches:
         """As `Broker.advance`."""
         found, now_us = _Report(ids), to_microseconds(datetime.now(UTC))
         output = self._engine.advance(self._clock.advance(target), now_us)
+        self._add_unreturned(found)
         found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
         return found.report(0)
 
-    def advance_tables(
-        self, target: datetime | timedelta, ids: NotificationIds, with_uncertainty: bool
-    ) -> PublishTables:
+    def advance_tables(self, target: datetime | timedelta, ids: NotificationIds) -> PublishTables:
         """As `Broker.advance_batch`."""
-        found, now_us = BatchTables(ids, with_uncertainty), to_microseconds(datetime.now(UTC))
+        found, now_us = BatchTables(ids), to_microseconds(datetime.now(UTC))
         output = self._engine.advance(self._clock.advance(target), now_us)
+        self._add_unreturned(found)
         found.add_joined(output, None, self._match_derived(output, now_us, None))
         return found.report(0)
+
+    def _add_unreturned(self, found: _Report | BatchTables) -> None:
+        while self._unreturned:
+            with suppress(IndexError):  # another thread was quicker
+                found.add_report(self._unreturned.popleft())
 
     def _joins(self, view: _core.View) -> bool:
         self._engine.has_joined = self._engine.has_joined or view.joins > 0

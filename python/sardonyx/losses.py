@@ -5,7 +5,6 @@ Runners report losses themselves, so they make a `QuietBroker`, which does not l
 
 from __future__ import annotations
 
-import atexit
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -86,12 +85,6 @@ _SETTINGS = {
 }
 
 
-_UNSAVED_STATE = (
-    "Broker.save has written only the subscriptions to %r, without the open deadlines and the other state of joins. To "
-    "keep that state, use save_state and restore_state too"
-)
-
-
 class LossLog:
     """Logs the first loss or mistake of each kind as a warning. Thread-safe.
 
@@ -100,33 +93,16 @@ class LossLog:
     """
 
     def __init__(self, *, is_on: bool) -> None:
-        self._untold = dict.fromkeys((*_LOSSES, *_MISTAKES, "unsaved_state") if is_on else (), True)
+        self._untold = dict.fromkeys((*_LOSSES, *_MISTAKES) if is_on else (), True)
 
     def wants(self, kind: str) -> bool:
         """Whether a warning of this kind would still be logged."""
         return kind in self._untold
 
-    def rule_out(self, kind: str) -> None:
-        """Note that the program does not make this mistake."""
-        self._untold.pop(kind, None)
-
     def mistake(self, kind: str, *values: object) -> None:
         """Log one of `_MISTAKES`, with the values of its message."""
         if self._untold.pop(kind, False):
             _log.warning(_MISTAKES[kind], *values)
-
-    def saved_without_state(self, path: str) -> None:
-        """Note that a broker with a state of joins has saved its subscriptions.
-
-        `save_state` may still follow, so the warning waits until the program ends.
-        """
-        if self._untold.pop("unsaved_state", False):
-            _unsaved_paths[self] = path
-
-    def saved_state(self) -> None:
-        """Note that the program saves the state of joins."""
-        self.rule_out("unsaved_state")
-        _unsaved_paths.pop(self, None)
 
     def _loss(self, kind: str, count: int, example: object, place: str) -> None:
         """Log one of `_LOSSES`; `place` is the part of the call's report that lists them."""
@@ -189,13 +165,6 @@ class LossLog:
 
 
 NO_LOG = LossLog(is_on=False)
-_unsaved_paths: dict[LossLog, str] = {}
-
-
-@atexit.register
-def _warn_of_unsaved_state() -> None:
-    if _unsaved_paths:
-        _log.warning(_UNSAVED_STATE, _unsaved_paths.popitem()[1])
 
 
 def library_hint(error: DocumentError | DeadLetter) -> str:

@@ -29,22 +29,20 @@ _NEVER_MATCHING_TOLD = 100
 """Of so many filters that can never match `register_batches` says why; of the others how many they are."""
 
 
-def register_one(
-    index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool = False
-) -> list[str]:
+def register_one(index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool) -> list[str]:
     """Register a subscription, and return the warnings about it; raises `SubscriptionError`.
 
     `has_joined` says that there is a join state, which a changed join loses.
     """
     # Not as a table of one row: that would take longer than all the rest.
     row, name = tabular.row_of(tabular.check(subscription)), subscription.subscription_id
-    before = meanings(index, [name]) if has_joined and subscription.language == "xscl" else None
+    before = meanings(index, [name]) if keep_state and has_joined and subscription.language == "xscl" else None
     # In one call: each return from the core takes the GIL from threads that match.
     found: list[tuple[bool, str]] = []
     if (refused := index.register_one(**row, warnings=found, keep_state=keep_state)) is not None:
         error = from_core(refused["kind"], {**refused, "subscription_id": name})
         raise add_hints(error, subscription.query, subscription.language)
-    warnings = restart_warnings(index, before, keep_state) if before else []
+    warnings = restart_warnings(index, before) if before else []
     if cause := typography.warning(subscription.query, subscription.language):
         warnings.append(tabular.may_miss(name, cause))
     return warnings + [(tabular.never_matching if never else caution)(name, reason) for never, reason in found]
@@ -111,11 +109,11 @@ def register_batches(
             letters = list(batch.refused)
             refused = []
             if batch.table.num_rows:
-                before = meanings(index, join_ids(batch.table)) if has_joined() else {}
+                before = meanings(index, join_ids(batch.table)) if keep_state and has_joined() else {}
                 refused = index.register(batch.table, stored, keep_state, merges.postpones_next())
                 for _row, name, _fields in refused:
                     before.pop(name or "", None)
-                note("restarted", restart_warnings(index, before, keep_state))
+                note("restarted", restart_warnings(index, before))
             if accepted := batch.table.num_rows - len(refused):
                 ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
                 parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))

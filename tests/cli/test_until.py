@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from sardonyx.cli import codes, joined, main
+from sardonyx.cli import codes, main
+from sardonyx.joins import due
 from tests.cli.output import json_lines
 
 QUERIES = {
@@ -62,7 +63,7 @@ def test_only_absences_and_totals_have_a_kind_and_a_due_time():
 
 
 def test_until_is_inclusive(monkeypatch):
-    monkeypatch.setattr(joined, "_FIRED_AT_ONCE", 1)
+    monkeypatch.setattr(due, "_FIRED_AT_ONCE", 1)
     assert found(match("--json", "--until", "14")) == [("shipped", "ba")]
     assert found(match("--json", "--until", "1970-01-01T00:00:24.999999Z")) == DUE_AT_THE_END
     result = match("--json", "--until", "25")
@@ -103,12 +104,15 @@ def test_until_without_deadlines_is_warned_of():
     assert match("--until", "soon").exit_code == 2
 
 
-def test_arrival_times_are_warned_of_where_time_decides():
-    said = "4 documents had no timestamp, so joins used arrival times"
-    assert said in CliRunner().invoke(main, ["match", "-s", "s.yaml", "*.xml"]).stderr
-    assert "arrival times" not in match().stderr
+def test_arrival_times_are_warned_of_where_time_decides_and_the_pipe_is_not_live():
+    def piped(*options):
+        events = "".join(Path(f"{name}.xml").read_text() for name in DOCUMENTS)
+        return CliRunner().invoke(main, ["match", "-s", "s.yaml", "--record", "*", *options, "-"], input=events).stderr
+
+    assert "4 documents had no timestamp, so joins used arrival times" in piped()
+    assert "arrival times" not in piped("--timestamp", "/*/@at") + piped("--timestamp", "fileOrder")
     Path("s.yaml").write_text(f'- {{id: shipped, language: xscl, query: "{QUERIES["shipped"]}"}}')
-    assert not CliRunner().invoke(main, ["match", "-s", "s.yaml", "*.xml"]).stderr
+    assert not piped()
 
 
 def test_a_value_that_where_cannot_read_is_warned_of():
@@ -131,8 +135,3 @@ def test_local_times_need_a_time_zone(caplog, options, absences, warnings):
     events = "<sent id='1' at='20260504090000'/><ack id='1' at='20260504090001-0500'/>"
     result = CliRunner().invoke(main, [*arguments, *options, "-"], input=events, catch_exceptions=False)
     assert (result.stdout.count('"absence"'), caplog.text.count("(--time-zone)")) == (absences, warnings)
-
-
-def test_a_time_zone_needs_a_timestamp():
-    result = CliRunner().invoke(main, ["match", "-q", "/a", "--time-zone", "UTC", "-"], input="<a/>")
-    assert (result.exit_code, "--timestamp" in result.stderr) == (2, True)

@@ -228,31 +228,6 @@ def test_a_column_that_is_ignored_because_of_its_name_is_logged(caplog):
     assert "'Timestamp'" in of_documents and "did you mean stream?" in of_subscriptions
 
 
-SAVING = """
-from sardonyx import Broker
-for number, calls in enumerate([["publish", "save", "save_state"], ["publish", "save_state", "save"], ["save"], *MORE]):
-    broker = Broker()
-    broker.register("unanswered", ALARM, language="xscl")
-    for call in calls:
-        getattr(broker, call)(ORDER if call == "publish" else f"{number}.{call}")
-"""
-
-
-@pytest.mark.parametrize(("more", "messages"), [([], 0), ([["publish", "save", "save"]], 1)])
-def test_save_says_at_the_end_of_the_program_that_it_has_omitted_the_state_of_joins(tmp_path, more, messages):
-    program = f"ALARM, ORDER, MORE = {ALARM!r}, {ORDER!r}, {more!r}{SAVING}"
-    run = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert ["'3.save'" in line and "save_state" in line for line in run.stderr.splitlines()] == [True] * messages
-
-
-def test_handing_a_broker_with_joins_to_spark_is_no_save(tmp_path):
-    broker = Broker()
-    broker.register("unanswered", ALARM, language="xscl")
-    broker.publish(ORDER)
-    publish_generation(broker, tmp_path)
-    assert broker._losses not in losses._unsaved_paths
-
-
 @pytest.mark.parametrize("in_bulk", [False, True])
 @pytest.mark.parametrize(
     ("result", "message"),

@@ -19,6 +19,7 @@ from sardonyx.inputs.envelopes import envelope_rows
 from sardonyx.inputs.files import Run, file_runs, read_runs
 from sardonyx.inputs.items import Dump, each_document, is_pause
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.reading import modified_at
 from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.rows import Rows
 from sardonyx.model import DeadLetter, Document
@@ -137,7 +138,7 @@ def read_one(name: str, stream: str | None, reader: FileReader, profile: Profile
         case [DeadLetter() as letter]:
             raise from_core(letter.kind, asdict(letter))
         case [Document() as only]:
-            return only
+            return replace(only, modified=modified_at(file))
         case [first, _]:
             raise click.UsageError(f"{name} holds several documents; name one by its id: {first.document_id!r}")
     advice = "; the id of a record needs --record" if re.search(r"#|@\d+$", name) and reader.record is None else ""

@@ -3,36 +3,38 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import click
-import pyarrow as pa
-import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
+from sardonyx.cli.pipe_time import PipeTime
 from sardonyx.errors import TimestampError
-from sardonyx.inputs.file_batches import Batch
-from sardonyx.inputs.items import numbers
+from sardonyx.inputs.file_batches import Batch, ListBatch
 from sardonyx.joins.declared_times import ALL_STREAMS, DeclaredTime
+from sardonyx.joins.disorder import Disorder, sample_rows
+from sardonyx.joins.due import advance_each
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import Extractor
+from sardonyx.joins.file_times import FILE_ORDER, FILE_TIMES, MODIFICATION_TIME, FileTimes
 from sardonyx.joins.output import Joined
-from sardonyx.joins.reception import Arrived, Reception, document_columns, unnamed
-from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
+from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.reception import Reception, document_columns, unnamed
+from sardonyx.joins.undated import ArrivalClock
 from sardonyx.model import DeadLetter, Document, Namespaces, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
 from sardonyx.wording import counted
 
 _ALL_TIMES = timedelta(days=10_000 * 366)
 """More than the years 1 to 9999."""
-_FIRED_AT_ONCE = 10_000
 
 TIMESTAMP = click.option(
     "--timestamp", metavar="XPATH",
-    help="The event time in a document, for joins: ISO 8601, RFC 2822, HL7, or seconds or milliseconds since 1970.  "
-    "[default: the timestamp in a .jsonl or .parquet file, else made-up times in command-line order]",
+    help="The event time in a document, for joins: ISO 8601, RFC 2822, HL7, or seconds or milliseconds since 1970. "
+    f"For files that state no time, give {MODIFICATION_TIME} or {FILE_ORDER} instead.  "
+    "[default: the timestamp in a .jsonl or .parquet file; from a pipe, the arrival]",
 )  # fmt: skip
 
 
@@ -47,10 +49,8 @@ TIME_ZONE = click.option(
 def clock_of(
     xpath: str | None, time_zone: str | None, settings: BrokerSettings, namespaces: Namespaces, ignore_namespaces: bool
 ) -> Clock | None:
-    """The clock for `--timestamp` and `--time-zone`, if there is one. Raises `SettingsError` and `UsageError`."""
-    if xpath is None and time_zone is not None:
-        raise click.UsageError("--time-zone is for the times that --timestamp finds.")
-    if xpath is None:
+    """The clock for `--timestamp` and `--time-zone`, if they name an XPath. Raises `SettingsError`."""
+    if xpath is None or xpath in FILE_TIMES:
         return None
     return Clock(DeclaredTime(None, xpath, namespaces, ignore_namespaces, time_zone), settings)
 
@@ -60,6 +60,7 @@ class Clock:
 
     def __init__(self, declared: DeclaredTime, settings: BrokerSettings) -> None:
         """Raises `SettingsError` for an XPath or a zone that is not valid."""
+        self.declared = declared
         self._limits = settings.limits
         core_settings = {**JoinSettings().for_core(), "cost_limit": settings.limits.cost_limit, ALL_STREAMS: declared}
         self._extractor = Extractor(core_settings, logs=True)
@@ -69,107 +70,133 @@ class Clock:
 
         Documents that cannot be parsed are in neither list.
         """
-        dated, times, letters = self.read(documents)
-        moments = map(from_microseconds, times.to_pylist())
-        return [replace(each, timestamp=moment) for each, moment in zip(dated, moments, strict=True)], letters
-
-    def read(self, documents: Sequence[Document]) -> tuple[list[Document], pa.Array, list[DeadLetter]]:
-        """As `stamp`, with the times in microseconds beside the documents."""
         found, errors = self._extractor.timestamps(documents, self._limits)
-        letters = _unreadable_times(errors, lambda row: documents[row].document_id)
-        return [documents[at] for at in found["document"].to_pylist()], found["timestamp_us"], letters
-
-    def read_table(self, documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.Array, list[DeadLetter]]:
-        """As `read`, for `document_columns`."""
-        ids = documents["document_id"]
-        columns = (documents["payload"], ids, documents["timestamp"], None, None)
-        found, errors = self._extractor.column_timestamps(columns, self._limits)
-        dated = documents if len(found) == len(documents) else documents.take(found["document"])
-        return dated, found["timestamp_us"], _unreadable_times(errors, lambda row: ids[row].as_py())
+        letters = [
+            DeadLetter(error["kind"], error["message"], document_id=documents[error["document"]].document_id)
+            for error in errors.to_pylist()
+            if error["kind"] in TimestampError.kinds
+        ]
+        times = zip(found["document"].to_pylist(), found["timestamp_us"].to_pylist(), strict=True)
+        return [replace(documents[row], timestamp=from_microseconds(time_us)) for row, time_us in times], letters
 
 
-def _unreadable_times(errors: pa.RecordBatch, name: Callable[[int], str]) -> list[DeadLetter]:
-    return [
-        DeadLetter(error["kind"], error["message"], document_id=name(error["document"]))
-        for error in errors.to_pylist()
-        if error["kind"] in TimestampError.kinds
-    ]
+class _Arrivals(ArrivalClock):
+    """Stands at the start of the command until a pipe pauses, so that answers do not depend on the speed of reading."""
+
+    def __init__(self) -> None:
+        super().__init__(_ALL_TIMES)
+        self.start_us: int | None = time.time_ns() // 1000
+        self.stamped = 0
+
+    def read(self, now_us: int) -> int:
+        return super().read(self.start_us or now_us)
+
+    def stamp(self, now_us: int, count: int = 1) -> int:
+        self.stamped += count
+        return super().stamp(self.start_us or now_us, count)
+
+
+def _documents(batch: Batch) -> list[Document]:
+    items = batch.items if isinstance(batch, ListBatch) else batch.run.documents()
+    return [each for each in items if isinstance(each, Document)]
 
 
 class Joiner:
-    """Joins documents; those of one command line are never late for each other."""
+    """Joins documents. It holds the watermarks until the input ends, except while it follows a live pipe."""
 
-    def __init__(self, broker: Broker, settings: BrokerSettings, clock: Clock | None) -> None:
-        """Without a `clock` or a declared time for its stream, each document happens just after the one before."""
+    def __init__(self, broker: Broker, clock: Clock | None, timestamp: str | None, time_zone: str | None) -> None:
+        """Without `--timestamp`, the settings of time apply that a saved index has given the `broker`."""
+        settings = broker.settings
+        declared = clock and clock.declared
+        self.file_time = timestamp if timestamp in FILE_TIMES else None
+        if timestamp is None:
+            saved = broker._declared_time
+            declared = saved and saved._replace(time_zone=time_zone or saved.time_zone)
+            self.file_time = broker._file_time
+        # No document is too early: the state ends with the command, and nobody else is disturbed.
+        changes: dict[str, object] = {"ahead": _ALL_TIMES, "ahead_by_stream": None, "results": True}
+        if time_zone is not None:
+            changes["time_zone"] = time_zone
+        joins = settings.joins.model_copy(update=changes)
+        core_settings = joins.for_core() | ({} if declared is None else {ALL_STREAMS: declared})
         self._threads = settings.threads or 1
-        self._clock = clock
-        self._settings = settings.joins
-        # Nor is one of them too early: the state ends with the command, and nobody else is disturbed.
-        timeless = {"lateness": _ALL_TIMES, "ahead": _ALL_TIMES, "ahead_by_stream": None, "results": True}
-        joins = settings.joins.model_copy(update=timeless)
-        self._engine = JoinEngine(broker.index, joins.for_core(), settings.limits.cost_limit)
-        self._reception = Reception(joins)
-        self._arrivals, self._started_us = ArrivalClock(_ALL_TIMES), time.time_ns() // 1000
-        self._undated = 0
-        self._follows_clock = False
+        self._engine = JoinEngine(broker.index, core_settings, settings.limits.cost_limit)
+        self._engine.report_progress([InputProgress(None, None)])
+        self._undated_in_pipes = 0
+        self._state_bytes = joins.state_bytes
+        self._reception = Reception(joins, dates_all_streams=declared is not None)
+        self._reception.clock = self._arrivals = _Arrivals()
+        self._asks_for_time = declared is None and self.file_time is None and not joins.timestamps
+        self._needs_file_time = declared is None and self.file_time is None
+        self._file_times = FileTimes(self._engine, settings, self.file_time, "--timestamp {}")
+        self._disorder = Disorder(self._engine, settings.limits)
+        self._pipe_time = PipeTime(joins)
 
     def follow_clock(self) -> None:
         """From now on, give undated documents the time at which they are joined, as a pipe that has paused needs."""
-        self._follows_clock = True
+        self._arrivals.start_us = None
 
-    def join(self, batch: Batch, now: datetime) -> Joined:
-        """What documents join with, among them and with those before; also why some cannot be joined."""
-        if self._follows_clock:
-            self._started_us = time.time_ns() // 1000
+    def join(self, batch: Batch, now: datetime, *, is_piped: bool) -> Joined:
+        """What documents join with, among them and with those before; also why some cannot be joined.
+
+        Raises `SettingsError` for a file whose time is unknown.
+        """
         table = batch.for_joins()
-        arrived, letters = self._receive(batch, now) if table is None else self._receive_table(table, now)
+        has_times = table is not None and "timestamp" in table.column_names and not table["timestamp"].null_count
+        if self._needs_file_time and not is_piped and not has_times:
+            self._file_times.refuse(_documents(batch))
+        letters: list[DeadLetter] = []
+        stamped = self._arrivals.stamped
+        if table is None:
+            documents = _documents(batch)
+            letters = unnamed(documents)
+            named = [each for each in documents if is_unicode(each.document_id)]
+            arrived = self._reception.receive(self._file_times.dated(named), now)
+        else:
+            arrived = self._reception.receive_table(document_columns(table))._replace(now_us=to_microseconds(now))
+        # Without arrivals, a timestamp in the future counts as the largest one too.
+        arrived = arrived._replace(arrivals_us=None)
+        samples = [batch[row] for row in sample_rows(len(batch))] if is_piped else []
+        disorder_us = self._disorder.beyond_lateness([each for each in samples if isinstance(each, Document)])
         joined = self._engine.join(arrived, False, self._threads).objects(arrived)
+        if is_piped:
+            self._undated_in_pipes += self._arrivals.stamped - stamped
+            self._pipe_time.see(len(batch), disorder_us, self._engine.stream_sets(), time.time_ns() // 1000)
         return replace(joined, dead_letters=(*letters, *joined.dead_letters))
 
-    def _receive(self, batch: Batch, now: datetime) -> tuple[Arrived, list[DeadLetter]]:
-        documents = [each for each in map(batch.__getitem__, range(len(batch))) if isinstance(each, Document)]
-        letters, named = unnamed(documents), [each for each in documents if is_unicode(each.document_id)]
-        dated, times, undated = (named, self._times(named), []) if self._clock is None else self._clock.read(named)
-        # Without arrivals, a timestamp in the future counts as the largest one too.
-        arrived = self._reception.receive(dated, now)._replace(timestamps_us=times, arrivals_us=None)
-        return arrived, [*letters, *undated]
-
-    def _receive_table(self, table: pa.Table, now: datetime) -> tuple[Arrived, list[DeadLetter]]:
-        (documents,) = document_columns(table).combine_chunks().to_batches()
-        if self._clock is not None:
-            documents, times, letters = self._clock.read_table(documents)
-        else:
-            made_up = numbers(self._arrivals.stamp(self._started_us, len(documents)), len(documents))
-            is_made_up = are_undated(documents, self._settings.timestamps)
-            times, letters = pc.if_else(is_made_up, made_up, documents["timestamp"]), []
-            self._undated += is_made_up.true_count
-        columns = (documents["payload"], documents["document_id"], times, documents["stream"])
-        return Arrived(*columns, None, None, to_microseconds(now)), letters
-
-    def _times(self, documents: Sequence[Document]) -> pa.Array:
-        times = [each.timestamp and to_microseconds(each.timestamp) for each in documents]
-        for at, document in enumerate(documents):
-            made_up_us = self._arrivals.stamp(self._started_us)
-            if is_undated(document, self._settings):
-                times[at] = made_up_us
-                self._undated += 1
-        return pa.array(times, pa.int64())
+    def due(self, *, is_last: bool = False) -> Iterator[Joined]:
+        """In portions, all that is due while the last input is a pipe that has no unread document."""
+        engine = self._engine
+        # Pairs do not wait for the watermark, so it moves for their sake only to free memory.
+        if not engine.index.has_deadlines and engine.stats()["join_state_bytes"] < self._state_bytes // 2:
+            return
+        now_us = time.time_ns() // 1000
+        stream_sets = engine.stream_sets()
+        if times_us := self._pipe_time.look(stream_sets, now_us, is_last=is_last):
+            lateness_us = max(each.lateness_us for each in stream_sets)
+            engine.report_progress([InputProgress(None, max(times_us.values()) + lateness_us)])
+            yield from (output.objects(now_us) for output in advance_each(engine, times_us, now_us))
 
     def finish(self, until: datetime | None, now: datetime) -> Iterator[Joined]:
-        """In portions, all that is due up to and including `until`, by default the largest timestamp."""
-        engine, now_us = self._engine, to_microseconds(now)
-        last_us = engine.clock_us if until is None else to_microseconds(until)
-        while last_us is not None and (due_us := engine.next_deadline_us) is not None and due_us <= last_us:
-            yield engine.advance(last_us + 1, now_us, limit=_FIRED_AT_ONCE).objects(now_us)
+        """In portions, all that is due up to and including `until`, by default the largest timestamp of each join."""
+        engine = self._engine
+        now_us = to_microseconds(now)
+        engine.report_progress([])
+        last_us = {
+            each.stream_set_id: each.clock_us if until is None else to_microseconds(until)
+            for each in engine.stream_sets()
+        }
+        times_us = {name: time_us + 1 for name, time_us in last_us.items() if time_us is not None}
+        yield from (output.objects(now_us) for output in advance_each(engine, times_us, now_us))
 
     def made_up_times(self) -> str | None:
-        """What the user should know if absences, totals or `NEXT` were judged on documents without a timestamp."""
-        if not (self._undated and self._engine.index.has_deadlines):
+        """A warning if deadlines were judged on the arrivals from a pipe that has never paused, as from `cat`."""
+        count = self._undated_in_pipes if self._asks_for_time else 0
+        if not (count and self._arrivals.start_us and self._engine.index.has_deadlines):
             return None
-        times = "arrival times" if self._follows_clock else "arrival times, a microsecond apart"
         return (
-            f"{counted(self._undated, 'document')} had no timestamp, so joins used {times}; --timestamp XPATH "
-            "says where a document has its own time"
+            f"{counted(count, 'document')} had no timestamp, so joins used arrival times, a microsecond apart; "
+            "--timestamp XPATH says where a document has its own time"
         )
 
     def still_open(self) -> str | None:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import functools
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import groupby
 from pathlib import Path
 from typing import get_args
 
@@ -42,8 +43,11 @@ from sardonyx.cli.matched import BatchMatcher, Matched
 from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.file_batches import ListBatch, batches, read_ahead
-from sardonyx.inputs.files import has_pipes, read_runs
+from sardonyx.inputs.file_batches import Batch, ListBatch, batches, read_ahead
+from sardonyx.inputs.files import Run, has_pipes, read_runs
+from sardonyx.inputs.pipes import calling_in_silence
+from sardonyx.inputs.reading import file_documents, modified_at
+from sardonyx.joins.file_times import MODIFICATION_TIME
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter, Language
 from sardonyx.settings import MatcherName
@@ -159,10 +163,11 @@ def match(
     a number, are counted in warnings on standard error, with examples. If nothing matches, hints there give the likely
     causes that `sardonyx explain` finds for the first few subscriptions and documents.
 
-    Joins compare all documents of the command line by their timestamps, which --timestamp finds. A document without a
-    timestamp gets its arrival time: the start of the command, and a microsecond more for each document. All stay in
-    the join state; `sardonyx run` evicts those that no window needs. Absences, totals and NEXT pairs are reported after
-    the last document, as far as they are due by --until. A warning counts the deadlines that are still open.
+    Joins compare all documents of the command line by their timestamps, which --timestamp finds. A file has no time
+    of arrival, so a join refuses it without that option. Files stay in the join state; `sardonyx run` evicts those that
+    no window needs. Absences, totals and NEXT pairs are reported after the last document, as far as they are due by
+    --until. A warning counts the deadlines that are still open. On an open pipe without --until, each is printed when
+    it is due, and a document without a timestamp gets its arrival time.
 
     \b
     Examples:
@@ -216,8 +221,8 @@ def match(
             table = ResultTable(index, has_results, fields.names if fields else (), only_results=write is not None)
             output = NodeList(index) if nodes else table
         clock = clock_of(timestamp, time_zone, settings, prefixes, ignore_namespaces)
-        joiner = Joiner(population.broker, settings, clock) if stats["joins"] else None
-        if clock is not None and joiner is None:
+        joiner = Joiner(population.broker, clock, timestamp, time_zone) if stats["joins"] else None
+        if timestamp is not None and joiner is None:
             common.warn("--timestamp has no effect, because no subscription is a join")
         if until is not None and not population.broker.index.has_deadlines:
             common.warn("--until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP")
@@ -229,6 +234,7 @@ def match(
         streams, causes = StreamTally("--stream"), LikelyCauses()
         done = found = letters = parsed = unmatched = 0
         reads_pipe = has_pipes(names)
+        is_caught_up = False
 
         def report(matched: Matched) -> None:
             nonlocal found, letters, parsed, unmatched
@@ -249,6 +255,12 @@ def match(
                 derived.uncertainties = joined.derived_uncertainties()
                 report(derived)
 
+        def report_due(*, is_last: bool = False) -> None:
+            if joiner is not None and is_caught_up and until is None:
+                for fired in joiner.due(is_last=is_last):
+                    report_joined(fired, fired.dead_letters)
+                output.flush()
+
         def warn_of_documents() -> None:
             for warning in streams.warnings(dict(index.input_streams()), is_complete=True):
                 common.warn(warning)
@@ -260,33 +272,48 @@ def match(
         def warn_at_interrupt() -> None:
             """Ctrl-C is the usual end of a live pipe, so it must not swallow the warnings of the run."""
             if done and reads_pipe:
-                if joiner is not None and (made_up := joiner.made_up_times()):
-                    common.warn(made_up)
+                report_due(is_last=True)
+                if joiner is not None and (still_open := joiner.still_open()):
+                    common.warn(still_open)
                 _warn_of(unreadable)
                 warn_of_documents()
 
         stop = threading.Event()
-        runs = read_runs(names, stream, reader, common.warn, stop)
         repairer = reported(population.broker._repairer)
-        # Nodes and joins read a document again after it is matched. As an object, it keeps its repairs and its tree.
-        if (nodes or joiner) and (repairer.is_on or profile):
-            runs = as_objects(runs, repairer)
-        if profile:
-            runs = unwrapped_runs(runs, profile, reader, repairer)
-        # The lines of joins follow their batch, so only the pauses of a pipe may change its size.
-        given = batches(runs, are_even=joiner is not None, with_pauses=True)
-        if (settings.threads or processors()) > 1 and not nodes and not reads_pipe:
-            given = files.enter_context(closing(read_ahead(given, stop)))
+
+        def batches_of(some: Sequence[str | DeadLetter], *, is_piped: bool) -> Iterator[Batch]:
+            runs: Iterable[Run] = read_runs(some, stream, reader, common.warn, stop)
+            if joiner is not None and joiner.file_time == MODIFICATION_TIME and not is_piped:
+                runs = file_documents(some, stream, reader, common.warn, stop)
+            # Nodes and joins read a document again after matching. As an object, it keeps its repairs and its tree.
+            if (nodes or joiner) and (repairer.is_on or profile):
+                runs = as_objects(runs, repairer)
+            if profile:
+                runs = unwrapped_runs(runs, profile, reader, repairer)
+            # The lines of joins follow their batch, so only the pauses of a pipe may change its size.
+            read = batches(runs, are_even=joiner is not None, with_pauses=True)
+            if (settings.threads or processors()) > 1 and not nodes and not reads_pipe:
+                return files.enter_context(closing(read_ahead(read, stop)))
+            return read
+
+        inputs = _inputs(names) if reads_pipe else [(list(names), False)]
+        given = (
+            (batch, is_piped, number == len(inputs))
+            for number, (some, is_piped) in enumerate(inputs, 1)
+            for batch in batches_of(some, is_piped=is_piped)
+        )
         is_split = record or extract or profile
         is_one_each = not is_split and all(str(name).lower().endswith((".xml", ".json")) for name in names)
-        with _on_interrupt(warn_at_interrupt), ExitStack() as bar:
+        with _on_interrupt(warn_at_interrupt), calling_in_silence(report_due), ExitStack() as bar:
             advance = bar.enter_context(common.progress("documents", len(names) if is_one_each else None))
-            for batch in given:
+            for batch, is_piped, is_last in given:
+                is_caught_up = is_piped and is_last and not len(batch)
                 if done and not len(batch):  # a pipe has paused; from now on, a bar would garble the output
                     bar.close()
                     output.flush()
                     if joiner is not None:
                         joiner.follow_clock()
+                    report_due()
                 if reads_pipe and arrival is None:  # a pipe may stay open for days
                     now = matching.now = datetime.now(UTC)
                 for matched in matching.in_parts(batch):
@@ -297,7 +324,7 @@ def match(
                     if joiner is None:
                         report(matched)
                     else:
-                        joined = joiner.join(matched.batch, now)
+                        joined = joiner.join(matched.batch, now, is_piped=is_piped)
                         of_others = matched.add_letters(joined.dead_letters)
                         report(matched)
                         report_joined(joined, of_others)
@@ -316,6 +343,15 @@ def match(
             click.echo(printable(f"hint: {hint}"), err=True)
         warn_of_documents()
     context.exit(codes.of(found if sources or queries else parsed, letters + len(population.report.refused)))
+
+
+def _inputs(names: Sequence[str | DeadLetter]) -> list[tuple[list[str | DeadLetter], bool]]:
+    """Each pipe and each run of files, with whether it is a pipe. Standard input may be a file too."""
+    inputs: list[tuple[list[str | DeadLetter], bool]] = []
+    for is_piped, run in groupby(names, lambda name: has_pipes([name]) and modified_at(str(name)) is None):
+        some = list(run)
+        inputs += [([name], True) for name in some] if is_piped else [(some, False)]
+    return inputs
 
 
 @contextmanager

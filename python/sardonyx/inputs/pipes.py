@@ -5,21 +5,59 @@ from __future__ import annotations
 import io
 import os
 import select
+import signal
 import stat
+import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from tempfile import SpooledTemporaryFile
 from typing import IO, cast
 
-from sardonyx.inputs.streams import PAUSE, Stream, chunks
+from sardonyx.inputs.streams import CHUNK_BYTES, PAUSE, Stream, chunks
 
-__all__ = ["OpenRecord", "PipeLines", "arriving_chunks"]
+__all__ = ["OpenRecord", "PipeLines", "arriving_chunks", "calling_in_silence"]
 
 _GATHERING_SECONDS = 0.02
 """Pauses are at least so far apart, so that the documents of a busy writer still come in large batches."""
 _OPEN_RECORD_SECONDS = 10.0
 """A record that is still growing after so long has probably lost its end tag."""
+_WAIT_SECONDS = 0.25
+"""Python handles a signal that comes just before a blocking read only after that read, so no wait may be longer."""
+_in_silence: ContextVar[Callable[[], None] | None] = ContextVar("in_silence", default=None)
+
+
+@contextmanager
+def calling_in_silence(function: Callable[[], None]) -> Iterator[None]:
+    """In the block, a read that waits for a pipe calls a function a few times a second. The pipes must be unread.
+
+    The wait also ends after a Ctrl-C whose exception was lost, as happens when it is raised in a finaliser.
+    """
+    is_interrupted = False
+
+    def interrupt(*_: object) -> None:
+        nonlocal is_interrupted
+        is_interrupted = True
+        raise KeyboardInterrupt
+
+    def call() -> None:
+        if is_interrupted:
+            raise KeyboardInterrupt
+        function()
+
+    is_main = threading.current_thread() is threading.main_thread()
+    handles_signal = is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    token = _in_silence.set(call)
+    try:
+        if handles_signal:
+            signal.signal(signal.SIGINT, interrupt)
+        yield
+    finally:
+        _in_silence.reset(token)
+        if handles_signal:
+            signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def arriving_chunks(file: IO[bytes]) -> Iterator[bytes]:
@@ -30,7 +68,17 @@ def arriving_chunks(file: IO[bytes]) -> Iterator[bytes]:
     # A wrapper that changes only `read` may forward `read1` to the file inside it, or inherit one that raises.
     has_read1 = getattr(type(file), "read1", None) not in (None, io.BufferedIOBase.read1)
     deadline = None
-    for data in chunks(cast("io.BufferedIOBase", file).read1 if has_read1 else file.read):
+    read = cast("io.BufferedIOBase", file).read1 if has_read1 else file.read
+    # Only here the descriptor tells whether a read would block. Other files have further buffers, or timeouts.
+    can_wait = type(file) is io.BufferedReader and type(file.raw) is io.FileIO and hasattr(select, "poll")
+    is_buffer_empty = _in_silence.get() is not None
+    while True:
+        if can_wait and is_buffer_empty:
+            _wait_for(descriptor)
+        if not (data := read(CHUNK_BYTES)):
+            return
+        # Once its buffer is empty, `read1` bypasses it.
+        is_buffer_empty = is_buffer_empty or len(data) < CHUNK_BYTES
         yield data
         deadline = deadline or time.monotonic() + _GATHERING_SECONDS
         if not _becomes_readable(descriptor, max(deadline - time.monotonic(), 0)):
@@ -117,6 +165,15 @@ def _pipe_descriptor(file: IO[bytes]) -> int | None:
         return None if stat.S_ISREG(os.fstat(descriptor).st_mode) else descriptor
     except (AttributeError, NotImplementedError, OSError, ValueError):
         return None
+
+
+def _wait_for(descriptor: int) -> None:
+    """Wait until a read would not block, or until the system says that it cannot tell."""
+    poller = select.poll()
+    poller.register(descriptor, select.POLLIN)
+    while not poller.poll(_WAIT_SECONDS * 1000):
+        if (function := _in_silence.get()) is not None:
+            function()
 
 
 def _becomes_readable(descriptor: int, timeout_seconds: float) -> bool:

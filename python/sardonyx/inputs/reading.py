@@ -5,7 +5,11 @@ from __future__ import annotations
 import io
 import logging
 import os
+import sys
+import threading
 from collections.abc import Callable, Iterable, Iterator
+from datetime import datetime
+from pathlib import Path
 from typing import IO, Any
 
 from sardonyx.inputs.documents import FileReader
@@ -14,8 +18,9 @@ from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
+from sardonyx.system.contents import modification_time
 
-__all__ = ["read_documents"]
+__all__ = ["file_documents", "modified_at", "read_documents"]
 
 _logger = logging.getLogger("sardonyx")
 
@@ -43,7 +48,7 @@ def read_documents(
     of an array, `item` for a top-level array, or `*` for JSON Lines. With `extract`, a JSON Pointer such as
     `/data/xml`, the file holds JSON messages, and that field of each is read as a file, from text or Base64.
     A step `*`, as in `/Records/*/body`, takes each item of an array. From a pipe or a socket, each record is yielded
-    when it is complete.
+    when it is complete. A document of a file has `modified`, and joins need to be told its time: see `Broker`.
 
     In a folder, a pattern or a list, an id begins with the file's path. For a single file it begins with `name`, by
     default the file's name without its folder, else `-`; so give `[path]` if files of two folders may have one name.
@@ -72,7 +77,8 @@ def read_documents(
         if name is None:
             path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
             name = os.path.basename(path) if isinstance(path, str | os.PathLike) else "-"
-        documents = reader.documents(given, name, stream, on_skip)
+        modified = modification_time(Path(given) if isinstance(given, str) else given)
+        documents = (_with_modified(each, modified) for each in reader.documents(given, name, stream, on_skip))
     elif name is not None:
         raise TypeError("name is for a single file; the ids of several files are their paths")
     else:
@@ -92,7 +98,41 @@ def _of_files(paths: list[str], stream: str | None, reader: FileReader, warn: Wa
             names += find_files([path], warn)
         except FileNotFoundError as error:
             names.append(DeadLetter("source", str(error), path))
-    yield from each_document(read_runs(without_repeats(names), stream, reader, warn))
+    yield from file_documents(without_repeats(names), stream, reader, warn)
+
+
+def modified_at(name: str) -> datetime | None:
+    """The `modification_time` of a result of `find_files`."""
+    return modification_time(sys.stdin if name == "-" else Path(name))
+
+
+def file_documents(
+    names: Iterable[str | DeadLetter],
+    stream: str | None,
+    reader: FileReader,
+    warn: Warn,
+    stop: threading.Event | None = None,
+) -> Iterator[Document | DeadLetter]:
+    """The documents of `read_runs` as objects, each with the modification time of its file."""
+    # Small files come in runs, after later names have been taken. Their ids are their names.
+    by_name: dict[str | None, datetime | None] = {}
+    latest = None
+
+    def noted() -> Iterator[str | DeadLetter]:
+        nonlocal latest
+        for name in names:
+            if isinstance(name, str):
+                latest = by_name[name] = modified_at(name)
+            yield name
+
+    for each in each_document(read_runs(noted(), stream, reader, warn, stop)):
+        yield _with_modified(each, by_name.pop(each.document_id, latest))
+
+
+def _with_modified(item: Document | DeadLetter, modified: datetime | None) -> Document | DeadLetter:
+    if isinstance(item, Document):  # nobody else has it yet, and a copy would take as long as reading a record
+        object.__setattr__(item, "modified", modified)
+    return item
 
 
 def _repaired(

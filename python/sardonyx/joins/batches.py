@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.joins.output import JOIN_ERRORS, JoinOutput, WarningLog, uncertain_warning
+from sardonyx.joins.output import JOIN_ERRORS, JoinOutput
 from sardonyx.joins.reception import Arrived
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishReport, PublishTables
 
-__all__ = ["BatchTables", "DerivedMatches", "as_tables"]
+__all__ = ["BatchTables", "DerivedMatches", "as_tables", "without_uncertainty"]
 
 DerivedMatches = Iterable[tuple[slice, Sequence[pa.RecordBatch]]]
 """Rows of the derived documents, each time with the core's tables of their matches and errors."""
 
-_WITH_UNCERTAINTY = NOTIFICATIONS_SCHEMA.append(pa.field("uncertainty", pa.string()))
 _CONVERTED_TOGETHER = 16
 """Join outputs are converted in runs, which is several times as fast because the code stays in the CPU's cache."""
 
@@ -27,14 +26,20 @@ _CONVERTED_TOGETHER = 16
 class BatchTables:
     """Collects the notifications, dead letters and derived documents of one call."""
 
-    def __init__(self, notification_ids: NotificationIds, with_uncertainty: bool) -> None:
-        self._schema = _WITH_UNCERTAINTY if with_uncertainty else NOTIFICATIONS_SCHEMA
+    def __init__(self, notification_ids: NotificationIds) -> None:
         self._notification_ids = notification_ids
         self._notifications: list[pa.RecordBatch] = []
         self._unconverted: list[JoinOutput] = []
         self._letters: list[pa.RecordBatch] = []
         self._derived: list[pa.RecordBatch] = []
         self._repetitions = 0
+
+    def add_report(self, report: PublishReport) -> None:
+        """Add the results of an earlier call."""
+        tables = as_tables(report)
+        self._notifications += tables.notifications.to_batches()
+        self._letters += tables.dead_letters.to_batches()
+        self._derived += tables.derived.to_batches()
 
     def add_matches(
         self,
@@ -66,7 +71,7 @@ class BatchTables:
         if uncertainties is not None:
             columns["uncertainty"] = uncertainties.take(rows)
         self._convert_joined()
-        self._notifications.append(_batch(self._schema, **columns))
+        self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **columns))
 
     def add_joined(self, output: JoinOutput, arrived: Arrived | None, matches: DerivedMatches) -> None:
         """Add the output of documents or of an advance, and the `matches` of what it published."""
@@ -75,8 +80,6 @@ class BatchTables:
             self._unconverted.append(output)
             if len(self._unconverted) == _CONVERTED_TOGETHER:
                 self._convert_joined()
-            if self._schema is NOTIFICATIONS_SCHEMA:
-                WarningLog().add(output.uncertain())
         if (errors := output.errors).num_rows:
             is_own = pc.or_(pc.is_in(errors["kind"], pa.array(JOIN_ERRORS)), pc.is_valid(errors["subscription_id"]))
             own = output.named_errors(None if arrived is None else arrived.ids).filter(is_own)
@@ -90,7 +93,7 @@ class BatchTables:
 
     def _convert_joined(self) -> None:
         while self._unconverted:
-            self._notifications.append(_batch(self._schema, **self._unconverted.pop(0).columns()))
+            self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **self._unconverted.pop(0).columns()))
 
     def _add_errors(self, errors: pa.RecordBatch, ids: pa.Array) -> None:
         if errors.num_rows:
@@ -101,7 +104,7 @@ class BatchTables:
         """The report of a call that was given so many documents."""
         self._convert_joined()
         return PublishTables(
-            pa.Table.from_batches(self._notifications, self._schema),
+            pa.Table.from_batches(self._notifications, NOTIFICATIONS_SCHEMA),
             pa.Table.from_batches(self._letters, DEAD_LETTERS_SCHEMA),
             documents,
             self._repetitions,
@@ -109,18 +112,20 @@ class BatchTables:
         )
 
 
-def as_tables(report: PublishReport, with_uncertainty: bool) -> PublishTables:
-    """A report of Python objects as Arrow tables. Uncertain notifications are logged if no column marks them."""
-    if not with_uncertainty:
-        marked = (each for each in report.notifications if each.uncertainty)
-        WarningLog().add(Counter(uncertain_warning(str(each.uncertainty), each.notification_id) for each in marked))
+def as_tables(report: PublishReport) -> PublishTables:
+    """A report of Python objects as Arrow tables."""
     return PublishTables(
-        _table_of(report.notifications, _WITH_UNCERTAINTY if with_uncertainty else NOTIFICATIONS_SCHEMA),
+        _table_of(report.notifications, NOTIFICATIONS_SCHEMA),
         _table_of(report.dead_letters, DEAD_LETTERS_SCHEMA),
         report.documents,
         report.repetitions,
         _table_of(report.derived, DERIVED_SCHEMA),
     )
+
+
+def without_uncertainty(report: PublishTables) -> PublishTables:
+    """The report without the column `uncertainty`."""
+    return replace(report, notifications=report.notifications.drop_columns(["uncertainty"]))
 
 
 def _table_of(items: Sequence[Any], schema: pa.Schema) -> pa.Table:

@@ -1,4 +1,4 @@
-"""Warnings for joins that are registered again or restored in part, and so forget the documents that they have seen."""
+"""Warnings for joins that are changed or restored in part, and so forget the documents that they have seen."""
 
 from __future__ import annotations
 
@@ -32,12 +32,10 @@ def meanings(index: _core.Index, ids: Iterable[str]) -> dict[str, bytes]:
     return {name: meaning for name in ids if (meaning := index.join_meaning(name)) is not None}
 
 
-def restart_warnings(index: _core.Index, before: Mapping[str, bytes], keep_state: bool) -> list[str]:
-    """One warning for all replaced joins that have lost their state, or none. `before` has their former `meanings`."""
+def restart_warnings(index: _core.Index, before: Mapping[str, bytes]) -> list[str]:
+    """One warning for all changed joins, which have lost their state, or none. `before` has their former `meanings`."""
     changed = [name for name, meaning in before.items() if index.join_meaning(name) != meaning]
-    ids = changed if keep_state else list(before)
-    advice = "; pass keep_state=True to keep the state of unchanged joins" if len(changed) < len(ids) else ""
-    return [caution(min(ids), _RESTARTED + advice, others=len(ids) - 1)] if ids else []
+    return [caution(min(changed), _RESTARTED, others=len(changed) - 1)] if changed else []
 
 
 def changed_joins(before: _core.Index, after: _core.Index) -> list[str]:

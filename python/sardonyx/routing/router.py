@@ -230,7 +230,7 @@ class Router:
     def _route_whole(self, arrivals: Sequence[Arrival], version_for: _LinkVersions) -> list[Record]:
         # One pass over each document decides who wants it, here and elsewhere.
         routes = Routes(self.table.wanted.index)
-        report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
+        report = self.broker.publish_many([arrival.document for arrival in arrivals], together=False, routes=routes)
         letters = list(report.dead_letters)
         unread, limits = _unread(letters), self.broker.settings.limits
         if letters and not limits.json_documents:  # other sites may read JSON

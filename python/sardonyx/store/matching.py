@@ -195,7 +195,7 @@ class BrokerMatcher:
                     found.extend(Matches.of(joined))
                 return found
             some = documents if size_limit is None else documents[: documents_at_once(shares)]
-            found = Matches.of(broker.publish_many(some, shares=shares))
+            found = Matches.of(broker.publish_many(some, together=False, shares=shares))
             found.postponed = len(documents) - len(some)
             return found
         found, count = Matches(), 0

@@ -179,7 +179,7 @@ class SavedIndex:
             self._release()
             self._folder.mkdir(parents=True, exist_ok=True)
             path = self._folder / f"{self._identity}-{self.version}.sdx"
-            self.broker.save(path)
+            self.broker.index.save(os.fspath(path))  # the store's runners keep the join state
             for version, earlier in self._files():
                 if version < self.version:
                     earlier.unlink(missing_ok=True)

@@ -5,14 +5,16 @@ from __future__ import annotations
 import copy
 import json
 import os
+import stat
 import sys
 from collections.abc import Mapping
-from datetime import date, time
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
+from tempfile import SpooledTemporaryFile
 from typing import Any, Protocol, TypeAlias
 from uuid import UUID
 
-__all__ = ["CONTENTS", "Content", "file_name", "is_element", "payload_of"]
+__all__ = ["CONTENTS", "Content", "file_name", "is_element", "modification_time", "payload_of"]
 
 
 class _File(Protocol):
@@ -63,6 +65,17 @@ def file_name(content: object) -> str | None:
         return os.fsdecode(content)
     name = getattr(content, "name", None) if hasattr(content, "read") else None
     return os.fsdecode(name) if isinstance(name, str | os.PathLike) and name not in ("", "<stdin>") else None
+
+
+def modification_time(content: Any) -> datetime | None:
+    """When a path or an open file was last changed. None unless it is a regular file, as for a pipe or for bytes."""
+    if isinstance(content, SpooledTemporaryFile):  # it holds an upload, and `fileno` would write it to the disk
+        return None
+    try:
+        status = os.stat(os.path.expanduser(content) if isinstance(content, os.PathLike) else content.fileno())
+    except (AttributeError, NotImplementedError, OSError, TypeError, ValueError):
+        return None
+    return datetime.fromtimestamp(status.st_mtime, UTC) if stat.S_ISREG(status.st_mode) else None
 
 
 def is_element(content: object) -> bool:

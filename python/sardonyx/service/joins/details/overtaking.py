@@ -280,6 +280,6 @@ def _absences(
     for start in range(0, len(documents), _BATCH_DOCUMENTS):
         if time.thread_time() > until:
             raise TimeoutError
-        found += trial.publish_many(documents[start : start + _BATCH_DOCUMENTS]).notifications
+        found += trial.publish_many(documents[start : start + _BATCH_DOCUMENTS], together=False).notifications
     found += trial.advance(_END_OF_TIME).notifications
     return {(absence.notification_id, absence.document_id) for absence in found}
