@@ -62,10 +62,6 @@ Python prints logged warnings on standard error unless you configure logging.
 `logging.basicConfig(level="INFO")` also shows background events, such as settings that came from the environment.
 """  # noqa: E501  rows of a table
 
-TOGETHER = """\
-With `together=True`, joins take the documents as one batch, in the order of their timestamps, so that no document
-makes another one late. Use it to replay files that are not sorted by time."""
-
 INTERNAL_PARAMETERS = """\
 <span id="plumbing"></span>The attribute `Broker.notification_ids` holds the broker's rule for the ids of notifications.
 Most programs do not need these parameters of `Broker` and its methods either:
@@ -117,7 +113,6 @@ PAGES = (
         ),
         brief_notes=INTERNAL_PARAMETERS,
         additions={
-            "Broker.publish_many": TOGETHER,
             "Broker.publish_batch": "`together` is as for [`publish_many`](#brokerpublish_many).",
             "BrokerSettings": settings_link("settings.md#brokersettings"),
             "JoinSettings": settings_link("settings.md#joinsettings"),

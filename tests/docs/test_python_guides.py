@@ -8,6 +8,7 @@ from fastapi.testclient import TestClient
 from lxml import etree
 
 from sardonyx import Broker, read_documents
+from sardonyx.errors import SettingsError
 from tests.docs.examples import run
 from tests.support import manual
 
@@ -103,16 +104,9 @@ def test_the_comparison_with_lxml_finds_rules_without_the_wrapper(capsys):
     assert "1.xml differs in ['no-due-date', 'several-lines']" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(
-    ("timestamp", "together", "expected"),
-    [
-        ("/*/@at", True, ["order-2.xml"]),
-        ("/*/@at", False, ["order-1.xml", "order-2.xml"]),
-        (None, True, []),
-    ],
-)
-def test_a_replay_needs_timestamps_and_their_order(timestamp, together, expected):
+def test_a_replay_needs_timestamps_but_no_order():
     run(manual.read("guides/testing.md", "Test your rules", "Replay a folder").partition("Only the second order")[0])
-    broker = Broker.open("rules.yaml", timestamp=timestamp)
-    report = broker.publish_many(read_documents("recorded"), together=together)
-    assert [Path(notification.document_id).name for notification in report] == expected
+    report = Broker.open("rules.yaml", timestamp="/*/@at").publish_many(read_documents("recorded"))
+    assert [Path(notification.document_id).name for notification in report] == ["order-2.xml"]
+    with pytest.raises(SettingsError, match="no time of arrival"):
+        Broker.open("rules.yaml").publish_many(read_documents("recorded"))

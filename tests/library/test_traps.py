@@ -1,17 +1,14 @@
 """A call that is valid, but probably a mistake, gets a message that names the cause."""
 
 import re
-import subprocess
-import sys
 import time
 from datetime import UTC, datetime, timedelta
 
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, Subscription, losses
+from sardonyx import Broker, BrokerSettings, Document, Subscription
 from sardonyx.errors import NotWellFormedError, SubscriptionError, SubscriptionFileError
-from sardonyx.generations import publish_generation
 
 ALARM = "/order[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 15 min} /ack[@order->b]"
 ORDER = "<order id='1'/>"

@@ -58,7 +58,7 @@ class PipeTime:
         times_us = {}
         for each in stream_sets:
             name = each.stream_set_id
-            idle_us = self._idle[name].time_us(self._settings, uptime_us, each.lateness_us)
+            idle_us = self._idle[name].time_us(self._settings, uptime_us)
             if each.clock_us is None or idle_us is None:
                 continue
             former_us = self._looked_clocks_us.get(name)

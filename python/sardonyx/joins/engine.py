@@ -77,6 +77,7 @@ class StreamSet(NamedTuple):
     """The earliest due time."""
     has_absences: bool
     """Whether any of the joins has `NOT FOLLOWED BY`."""
+    lateness_us: int = 0
 
     def reads(self, stream: str | None) -> bool:
         """Whether the documents of a stream move its time."""

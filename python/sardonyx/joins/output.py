@@ -32,7 +32,6 @@ __all__ = [
     "WarningLog",
     "sharing",
     "summarised",
-    "uncertain_warning",
 ]
 
 HOT_KEY = (
@@ -86,23 +85,6 @@ _WARNINGS = {
     "unfindable_name": f"joins that may miss a name in a text: %s, such as %r. {UNFINDABLE_NAME}",
     "unreadable_value": f"cases in which a join may have given a wrong answer: %s, such as in %r. {UNREADABLE_VALUE}",
     "uncertain_result": f"published results that are uncertain: %s, such as one of the join %r. {UNCERTAIN_RESULT}",
-    "uncertain_start": (
-        "absences that may be false, because their window starts before the first document that their join has "
-        "received: %s, such as %r. This ends once the join has run for as long as it looks back"
-    ),
-    "uncertain_tie": (
-        "notifications of joins that equal or nearly equal timestamps have decided: %s, such as %r. For a reply that "
-        "may come with its request or just before, write a window such as -10 s TO 1 h. If a document has several "
-        "events, make each a document with `record`"
-    ),
-    "uncertain_value": (
-        "absences that may be false, because a possible partner has a value that cannot be cast: %s, such as %r. Dead "
-        "letters name the documents and values"
-    ),
-    "uncertain": (
-        "notifications of joins that may be false, because the state was too full to wait for a backlog, or a document "
-        "could not be joined: %s, such as %r. Raise JoinSettings.state_bytes, or see the dead letters"
-    ),
 }
 TIME_WARNINGS = {
     "assumed_utc": (
@@ -122,13 +104,6 @@ TIME_WARNINGS = {
     ),
 }
 """The warnings about event times. Each is given once, and its subject is a phrase."""
-_WARNING_KINDS: dict[str, Literal["uncertain", "uncertain_start", "uncertain_tie", "uncertain_value"]] = {
-    "unread_input": "uncertain",
-    "tie": "uncertain_tie",
-    "unreadable_value": "uncertain_value",
-    "before_start": "uncertain_start",
-}
-"""For each `Notification.uncertainty`, the warning of an output that has no column for it."""
 _log = logging.getLogger("sardonyx")
 
 
@@ -146,21 +121,12 @@ class JoinWarning(NamedTuple):
         "several_times",
         "tie",
         "time_zone_changed",
-        "uncertain",
         "uncertain_result",
-        "uncertain_start",
-        "uncertain_tie",
-        "uncertain_value",
         "unfindable_name",
         "unreadable_value",
     ]
     subject: str
     """The id of the document, subscription or notification that it is about; but see `TIME_WARNINGS`."""
-
-
-def uncertain_warning(uncertainty: str, notification_id: str) -> JoinWarning:
-    """The warning about an uncertain notification, for an output that cannot mark it."""
-    return JoinWarning(_WARNING_KINDS[uncertainty], notification_id)
 
 
 def summarised(warnings: Counter[JoinWarning]) -> Counter[JoinWarning]:
@@ -272,16 +238,6 @@ class JoinOutput(NamedTuple):
         if causes.null_count == len(causes):
             return pa.nulls(self.derived.num_rows, causes.type)
         return causes.take(pc.index_in(self.derived["document_id"], self.notifications["notification_id"]))
-
-    def uncertain(self) -> Counter[JoinWarning]:
-        """The warnings about its uncertain notifications, for a runner whose results cannot mark them."""
-        causes, warnings = self.notifications["uncertainty"], Counter[JoinWarning]()
-        if causes.null_count == len(causes):
-            return warnings
-        for cause in causes.drop_null().unique().to_pylist():
-            ids = self.notifications["notification_id"].filter(pc.equal(causes, cause))
-            warnings[uncertain_warning(cause, ids[0].as_py())] = len(ids)
-        return warnings
 
     def named_errors(self, ids: pa.Array | None) -> pa.RecordBatch:
         """The errors, with `document_id` filled in from the `ids` of the batch, and without `document`."""
