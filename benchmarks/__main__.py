@@ -68,6 +68,7 @@ BENCHMARKS = {
     "turns": "how long an alert waits while `run --service` catches up on another topic",
     "catching_up": "the peak join state of the service with a backlog, and with ten times as much",
     "rebuilding": "publishing while the service rebuilds an edited join from the stored documents",
+    "look_backs": "publishing to the service after look-backs were registered one at a time, and after one import",
     "retention": "CPU time of retention beside the tasks of Spark that store the documents; bytes for a document",
     "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
     "documents": "CPU time of the page Documents with ten times the invoices, and what its index adds to publishing",

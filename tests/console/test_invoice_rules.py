@@ -45,22 +45,13 @@ def test_an_early_payment_counts_and_a_saved_rule_keeps_its_query(site):
     assert user.get("/v1/dead-letters") == []
 
 
-def test_the_form_and_the_notice_name_the_setting_until_it_is_set(site, tmp_path):
+def test_the_form_and_the_notice_name_the_setting_once_an_invoice_is_late(site, tmp_path):
     (inbox := tmp_path / "inbox").mkdir()
-    stream = {"profile": "ubl", "sources": [{"folder": inbox}]}
+    stream = {"profile": "ubl", "clock": "document", "sources": [{"folder": inbox}]}
     user = site.start(streams={"invoices": stream, "uploads": {"profile": "ubl"}})
     tenant, stranger = site.tenant("acme", ["invoices"]), site.tenant("other", ["uploads"])
     total = "/alerts/new?kind=total&stream=invoices"
-    assert SETTING in Form(user, total).text(WARNING)
-    assert SETTING in Form(user, "/alerts/new?kind=absence&stream=uploads").send(reply_stream="").text(WARNING)
-    assert f"ask the operator to set {SETTING}" in Form(tenant, total).text(WARNING)
-    unaffected = (
-        (stranger, total),
-        (user, total.replace("total", "filter")),
-        (user, total.replace("invoices", "uploads")),
-    )
-    assert [Form(*page).text(WARNING) for page in unaffected] == ["", "", ""]
-
+    assert Form(user, total).text(WARNING) == ""
     counting = {"pasted": dated_invoice("S", 1), "aggregate": "count", "threshold": "1"}
     Form(user, total).save(**counting)
     (inbox / "1.xml").write_text(dated_invoice("A", 2))
@@ -71,6 +62,16 @@ def test_the_form_and_the_notice_name_the_setting_until_it_is_set(site, tmp_path
     conditions = site.service.stages.publishing.conditions
     until(lambda: any(key.cause == "late_document" for key in conditions.all()))
     assert SETTING in user.get("/notices").replace("`", "")
+
+    assert SETTING in Form(user, total).text(WARNING)
+    assert SETTING in Form(user, "/alerts/new?kind=absence&stream=uploads").send(reply_stream="").text(WARNING)
+    assert f"ask the operator to set {SETTING}" in Form(tenant, total).text(WARNING)
+    unaffected = (
+        (stranger, total),
+        (user, total.replace("total", "filter")),
+        (user, total.replace("invoices", "uploads")),
+    )
+    assert [Form(*page).text(WARNING) for page in unaffected] == ["", "", ""]
 
     user = site.start(streams={"invoices": stream | {"clock": "arrival"}})
     form = Form(user, total).send(**counting)
@@ -101,7 +102,7 @@ def test_a_large_upload_and_a_withheld_backlog_are_timed_by_arrival(site, web):
     until(lambda: "they count towards totals" in user.get("/notices"))
 
 
-def test_only_the_consoles_new_streams_of_business_documents_get_the_arrival_clock(site, web):
+def test_new_streams_of_business_documents_get_the_arrival_clock(site, web):
     user = site.start()
     for name in ("ubl", "camt", "cap"):
         profile = Profile.load(name)
@@ -114,6 +115,5 @@ def test_only_the_consoles_new_streams_of_business_documents_get_the_arrival_clo
         polled(user, source)
     user = site.start()
     clocks = {name: stream.clock for name, stream in site.service.streams.items()}
-    assert clocks == {"ubl": "arrival", "camt": "arrival", "cap": "document", "released": "document"}
-    assert {document.stream for document in site.service.documents() if document.timestamp} == {"cap", "released"}
-    assert "profile: ubl and clock: arrival" in Form(user, "/alerts/new?kind=total&stream=released").text(WARNING)
+    assert clocks == {"ubl": "arrival", "camt": "arrival", "cap": "document", "released": "arrival"}
+    assert {document.stream for document in site.service.documents() if document.timestamp} == {"cap"}

@@ -176,7 +176,7 @@ def test_included_samples_stay_through_edits_pauses_and_restarts(books, site, te
     books.wait(10)
     form = Form(books.user, UNPAID)
     assert "The last 5 documents, among them 5 samples," in form.text()
-    assert form.text("label[input/@id = 'replay']") == "Include the documents that are already stored, with the samples"
+    assert form.text("label[input/@id = 'replay']") == "Include the uploaded samples"
     books.save(replay="yes", address="ana@example.org")
     upload(books.user, invoice("later"))
     expected = {"R-1": "paid", "R-2": "waiting", "R-3": "waiting", "later": ""}

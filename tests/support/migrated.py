@@ -20,6 +20,7 @@ migrate = schema._upgrade
 BACK_TO_0031 = (
     "ALTER TABLE document DROP COLUMN is_stamped",
     "DROP TABLE sardonyx_join_period",
+    "DROP TABLE sardonyx_stream_clock",
     "UPDATE sardonyx_version SET version_num = '0031'",
 )
 """The statements that give a store the tables of release 0.7.0."""

@@ -90,6 +90,12 @@ class JoinOutline(NamedTuple):
         return self.is_absence and not self.look_back_us
 
     @property
+    def looks_back(self) -> bool:
+        """Whether a result for a new first document depends on earlier documents, other than through `QUIET`."""
+        has_negative_bound = any(lower_us is not None and lower_us < 0 for lower_us, _ in self.windows_us)
+        return has_negative_bound or bool(self.look_back_us) or "join" in self.operators or self.having is not None
+
+    @property
     def needs_time(self) -> bool:
         """Whether it has answers that are known only once time has passed."""
         return self.having is not None or self.is_quiet or self.is_absence or "next" in self.operators

@@ -3,7 +3,7 @@
 The core cannot add old documents to a running state, whose watermark has passed them. Replaying all joins instead would
 take from the others what retention has deleted. So a replay has its own engine, which then gets the same documents and
 reports as the main engine, and answers for its joins. The main engine has run those joins since their edit. It takes
-over once its own documents cover their windows.
+over once its own documents cover their windows. Until then, the service merges similar states by a further replay.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import pyarrow as pa
@@ -82,6 +83,8 @@ class RebuiltState(Generic[_E]):
     """The main engine answers after this time, which the first document after the replay decides."""
     ended_us: int = -FOREVER_US
     """When the replay ended, by the runner's clock. Earlier deadlines could not fire on time."""
+    answered_us: int = FOREVER_US
+    """The time of the latest result that was notified, or else of the replay's start. FOREVER_US if it is unknown."""
 
     def follow(self, index: _core.Index) -> None:
         """Give up the joins that the main engine's index has changed or removed, and adopt its publishers."""
@@ -122,6 +125,8 @@ class RebuiltState(Generic[_E]):
         ):
             is_own = name in self.joins and time_us <= self.until_us and key not in written
             is_kept.append(is_own and self.notifies(name, documents[-1], time_us))
+            if is_kept[-1]:
+                self.answered_us = max(self.answered_us, time_us)
             is_uncertain = is_own and kind == "absence" and time_us < self.joins[name].uncertain_until_us
             marks.append(mark or ("before_start" if is_uncertain else None))
         table, errors = output.notifications, output.errors
@@ -136,7 +141,10 @@ class RebuiltState(Generic[_E]):
         if output.is_empty:
             return output
         table = output.notifications
-        is_own = pc.and_(self._is_about(table), pc.less_equal(table["timestamp_us"], self.until_us))
+        is_about = self._is_about(table)
+        is_own = pc.and_(is_about, pc.less_equal(table["timestamp_us"], self.until_us))
+        if self.until_us < FOREVER_US and (latest_us := pc.max(table["timestamp_us"].filter(is_about)).as_py()):
+            self.answered_us = max(self.answered_us, latest_us if latest_us > self.until_us else -FOREVER_US)
         return _filtered(output, pc.invert(is_own), pc.invert(self._is_about(output.errors)))
 
     def _is_about(self, table: pa.RecordBatch) -> pa.Array:
@@ -203,10 +211,8 @@ def add_publishers(index: _core.Index, target: _core.Index, names: Collection[st
 def pack(main: bytes, states: Sequence[RebuiltState[_E]]) -> bytes:
     """The saved state of a main engine together with its rebuilt states."""
     saved = [state.engine.save() for state in states]
-    head = [
-        (len(content), state.joins, state.reach_us, state.replayed_us, state.until_us, state.ended_us)
-        for state, content in zip(states, saved, strict=True)
-    ]
+    fields = attrgetter("joins", "reach_us", "replayed_us", "until_us", "ended_us", "answered_us")
+    head = [(len(content), *fields(state)) for state, content in zip(states, saved, strict=True)]
     return b"".join([_MAGIC, json.dumps(head, default=sorted).encode(), b"\n", *saved, main]) if states else main
 
 

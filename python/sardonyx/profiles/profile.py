@@ -168,8 +168,8 @@ class Profile(Settings, frozen=True):
     document: Places = Field(description="Where documents have their id, title, time and other facts.")
     time_is_business_date: bool = Field(
         default=False,
-        description="Whether documents usually arrive out of the order of their `time`, as invoices do. The console "
-        "then gives a new stream `clock: arrival`.",
+        description="Whether documents usually arrive out of the order of their `time`, as invoices do. A stream "
+        "with the profile then has `clock: arrival` by default.",
     )
     display: tuple[DisplayField, ...] = Field(
         (), max_length=MOST_FIELDS, description=f"Up to {MOST_FIELDS} fields that messages show, in their order."

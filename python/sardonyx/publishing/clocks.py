@@ -6,26 +6,63 @@ document, which the service stamps just before the joins get it.
 Only the service stamps these documents, also those that Spark has stored: several executors' clocks would not be in
 order. The clock belongs to the stream, because all joins share a document's one timestamp. A large `lateness` would
 instead delay every total by as much.
+
+A stream whose profile has business dates gets that clock by default, when the service starts. Spark's executors get the
+decision with the service's settings, or with the stored stream.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from sardonyx.inputs.batch import as_batch
 from sardonyx.model import DeadLetter, Document
+from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import Incoming, incoming
 from sardonyx.publishing.references import Streams
+from sardonyx.publishing.settings import PublishingSettings
+from sardonyx.store import Store, feeds
+from sardonyx.store.joins import stream_clocks
 from sardonyx.store.matching import Matches
 
-__all__ = ["PROFILE_DATE", "apply_clocks", "arrival_setting", "with_clock_advice"]
+__all__ = ["PROFILE_DATE", "apply_clocks", "arrival_setting", "has_business_dates", "with_clock_advice", "with_clocks"]
 
+_S = TypeVar("_S", bound=PublishingSettings)
 PROFILE_DATE = "That timestamp is the date that the profile finds in the document"
 """Begins the advice that `with_clock_advice` adds to a dead letter."""
 _UNTIMELY = ("late_document", "future_timestamp")
 _LATENESS_ADVICE = ". If it repeats an earlier document"
 """Begins the last sentence of the core's message about a late document."""
+
+
+def has_business_dates(profile: str | None) -> bool:
+    """Whether the documents of a profile usually arrive out of the order of their dates. Raises `SettingsError`."""
+    return profile is not None and Profile.load(profile).time_is_business_date
+
+
+def with_clocks(settings: _S, store: Store) -> _S:
+    """The settings with a clock for each of their streams. It also decides the clocks of the stored streams."""
+    declared = settings.broker.joins.timestamps or ()
+    stated: dict[str, stream_clocks.Clock | None] = {
+        name: "document" if name in declared else stream.clock
+        for name, stream in settings.streams.items()
+        if has_business_dates(stream.profile)
+    }
+    stored = [
+        added.stream
+        for added in feeds.streams(store)
+        if added.clock is None and added.stream not in (*settings.streams, *declared)
+        if has_business_dates(added.profile)
+    ]
+    clocks = stream_clocks.decide(store, stated | dict.fromkeys(stored))
+    feeds.use_arrival_clock(store, [name for name in stored if clocks[name] == "arrival"])
+    streams = {
+        name: stream.model_copy(update={"clock": clocks.get(name, stream.clock or "document")})
+        for name, stream in settings.streams.items()
+    }
+    return settings.model_copy(update={"streams": streams})
 
 
 def apply_clocks(streams: Streams, documents: Sequence[Document]) -> Sequence[Document]:

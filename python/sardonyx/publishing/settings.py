@@ -28,11 +28,11 @@ class StreamRules(Settings, frozen=True):
 
     profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
     keep_days: float | None = Field(default=30, gt=0, description="Retention of documents, in days. `null`: unlimited.")
-    clock: Literal["document", "arrival"] = Field(
-        default="document",
+    clock: Literal["document", "arrival"] | None = Field(
+        default=None,
         description="The time of its documents in joins. `document`: the timestamp that a document or its message "
-        "brings, if any. `arrival`: always the time at which the service takes it. Choose that for invoices and "
-        "bank statements.",
+        "brings, if any. `arrival`: always the time at which the service takes it. `null`: `arrival` if its profile "
+        "has business dates, as `ubl` and `camt` do, unless it has `timestamps` or joins already follow its dates.",
     )
     events: bool | None = Field(
         default=None,
@@ -112,7 +112,7 @@ class PublishingSettings(Settings, frozen=True):
         return self.streams.get(name or "", _DEFAULT_STREAM)
 
     def with_stored(self, added_streams: Iterable[AddedStream]) -> Self:
-        """These settings, in which a stream keeps its stored profile, retention and clock unless it states others.
+        """These settings, in which a stream keeps its stored profile, retention and `clock: arrival` by default.
 
         A stored stream without a clock is replaced as a whole, because settings files of earlier releases rely on that.
         """
@@ -121,7 +121,7 @@ class PublishingSettings(Settings, frozen=True):
             if added.clock is None or (stream := self.streams.get(added.stream)) is None:
                 continue
             unstated = {"profile", "keep_days", "clock"} - stream.model_fields_set
-            if added.stream in (self.broker.joins.timestamps or ()):
+            if added.clock != "arrival" or added.stream in (self.broker.joins.timestamps or ()):
                 unstated.discard("clock")
             completed[added.stream] = stream.model_copy(update={key: getattr(added, key) for key in unstated})
         return self.model_copy(update={"streams": {**self.streams, **completed}}) if completed else self

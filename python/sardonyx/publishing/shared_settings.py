@@ -132,6 +132,8 @@ class SharedSettings:
         for name, fields in self.fingerprints.items():
             for field in fields:
                 values["lookups"].get(name, {}).pop(field, None)
+        for name, stream in values["streams"].items():  # the service decides a clock that is not stated
+            stream["clock"] = stream["clock"] or self.values["streams"].get(name, {}).get("clock")
         return list(_differing_keys(self.values, values, ""))
 
     def aliases(self, local: PublishingSettings) -> dict[str, Alias]:

@@ -7,6 +7,7 @@ from collections import ChainMap, defaultdict
 from collections.abc import Sequence
 from functools import partial
 
+from sardonyx.publishing.clocks import with_clocks
 from sardonyx.publishing.remarks import Remarks
 from sardonyx.publishing.settings import StreamRules
 from sardonyx.service.clock import Clock
@@ -65,7 +66,7 @@ class Stages:
             former=settings.data / STORE_FILE if settings.is_postgresql and has_sources else None,
         )
         self.claim = None if lock is None else Claim(store, settings.data, lock)
-        self.settings = settings = settings.with_stored(feeds.streams(store))
+        self.settings = settings = with_clocks(settings.with_stored(feeds.streams(store)), store)
         search.prepare(store)
         open_stored(store, self.channels)
 

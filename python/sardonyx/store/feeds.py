@@ -29,6 +29,7 @@ __all__ = [
     "streams",
     "streams_for_feeds",
     "titles",
+    "use_arrival_clock",
 ]
 
 _feed, _source = tables.feed.c, tables.source.c
@@ -132,6 +133,15 @@ def keep_without_limit(database: Database, stream: str) -> None:
     with database.writing() as connection:
         if not connection.execute(with_clock.filter_by(stream=stream)).rowcount:
             connection.execute(sa.insert(tables.stream).values(stream=stream, clock="document"))
+
+
+def use_arrival_clock(database: Database, names: Collection[str]) -> None:
+    """Give some stored streams the clock `arrival`."""
+    if names:
+        with database.writing() as connection:
+            connection.execute(
+                sa.update(tables.stream).where(tables.stream.c.stream.in_(names)).values(clock="arrival")
+            )
 
 
 def change(database: Database, old: AddedFeed, new: AddedFeed, now: datetime) -> None:

@@ -411,6 +411,8 @@ class Backtest:
     """For a join, what each block matches by itself."""
     samples: int = 0
     """For a join, how many of the tried documents are samples."""
+    looks_back: bool = False
+    """Whether it is a join that would start from the stored documents by default."""
 
     @property
     def faults(self) -> list[str]:

@@ -31,7 +31,7 @@ from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, may_rebuild
 from sardonyx.store.documents import LONGEST_NAME, is_storable
-from sardonyx.store.joins import chained_pauses, join_rebuilds
+from sardonyx.store.joins import chained_pauses, first_replays, join_rebuilds
 from sardonyx.store.joins.orphans import Orphans
 from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.reference_data import admission
@@ -130,8 +130,8 @@ class RegistrationPolicy:
     """Writes what must change in the same transaction as the rows. It is also called if they are all refused."""
     rebuilds_joins: bool = False
     """Whether the caller is the service, in which an edited join starts from the stored documents."""
-    replays_new_joins: bool = False
-    """Whether new joins do so too."""
+    replays_new_joins: bool | None = None
+    """Whether new joins do so too. None: only the joins that look back."""
 
 
 class Registration:
@@ -377,8 +377,6 @@ class Registration:
             references = references if self._policy.checks_references else []
             checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses)
             shown, orphans = self._policy.scope.shown, Orphans(connection)
-            if self._policy.replays_new_joins and not may_rebuild(connection):
-                self._warnings.append(_NO_REPLAY)
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
             paused_on_request: set[str | None] = set()
@@ -392,7 +390,9 @@ class Registration:
                 ids = table["subscription_id"]
                 orphans.note(ids.to_pylist(), ids.filter(pc.equal(table["language"], "xscl")).to_pylist())
                 _note_pauses(connection, table, self._status.at)
-                restarted = _upsert(connection, incoming, table, version, self._options, self._policy)
+                restarted, lacks_replay = _upsert(connection, incoming, table, version, self._options, self._policy)
+                if lacks_replay and _NO_REPLAY not in self._warnings:
+                    self._warnings.append(_NO_REPLAY)
                 self._restarted += map(shown, restarted)
                 self._write_sizes(connection, table)
                 status.write(connection, table, version, self._status.at)
@@ -598,19 +598,22 @@ def _upsert(
     version: int,
     options: Mapping[str, Any],
     policy: RegistrationPolicy,
-) -> list[str]:
-    """Write staged rows with distinct ids; `options` apply where they have none. Returns the joins that lose state."""
+) -> tuple[list[str], bool]:
+    """Write staged rows with distinct ids; `options` apply where they have none.
+
+    Returns the joins that lose their state, and whether the role may not ask for the replay that a new join needs.
+    """
     table = table.select([*FIELDS, *(name for name in OPTIONS.names if table[name].null_count < table.num_rows)])
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
-    restarted, replayed = _reword_joins(connection, incoming, table, policy.judge), []
+    restarted = _reword_joins(connection, incoming, table, policy.judge)
+    replayed: list[str] = []
+    if may_rebuild(connection) or policy.rebuilds_joins:
+        replayed = first_replays.choose(connection, table, restarted, policy.judge, policy.replays_new_joins)
     if may_rebuild(connection):
         joins = set(table["subscription_id"].filter(pc.equal(table["language"], "xscl")).to_pylist())
         join_rebuilds.forget(connection, incoming)
         join_rebuilds.request(connection, [name for name in restarted if name in joins])
         restarted = [name for name in restarted if name not in joins or not policy.rebuilds_joins]
-        if policy.replays_new_joins:
-            stored = _stored(connection, list(joins), ["language"])
-            replayed = list(joins - {name for name, language in stored if language == "xscl"})
     insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
     keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
     # What was known of the former subscription of an id does not hold for the new one.
@@ -643,9 +646,10 @@ def _upsert(
     connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
     if pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
         _isolate(connection, version)
-    join_rebuilds.request(connection, replayed, are_new=True)
+    if may_rebuild(connection):
+        join_rebuilds.start_from_stored(connection, replayed, is_service=policy.rebuilds_joins)
     connection.execute(sa.delete(incoming))
-    return restarted
+    return restarted, bool(replayed) and not may_rebuild(connection)
 
 
 def _reword_joins(

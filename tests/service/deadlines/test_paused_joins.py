@@ -21,6 +21,7 @@ from tests.service.deadlines.conftest import (
     payment,
     ship,
 )
+from tests.service.deadlines.inputs import Feed, send, start
 from tests.support.migrated import BACK_TO_0031
 
 
@@ -72,7 +73,7 @@ def test_a_resumed_join_reports_what_has_gone_unanswered_once(rig, tenant, resta
 
 @for_both_owners
 @pytest.mark.parametrize("how", ["pause", "put", "edit"])
-def test_time_passes_in_a_pause_without_documents_and_a_late_reply_counts(past, tenant, how):
+def test_time_passes_in_a_pause_without_documents_and_a_late_reply_does_not_count(past, tenant, how):
     def register(query=UNSHIPPED, **status):
         past.account.register(Subscription("watch", query, "xscl"), **status)
 
@@ -94,9 +95,44 @@ def test_time_passes_in_a_pause_without_documents_and_a_late_reply_counts(past, 
     register(query)
     register(query, paused=False)
     past.idle(0)
-    assert past.absent() == ["onever", "odue"]
+    assert past.absent() == ["olate", "onever", "odue"]
     past.idle(36)
-    assert past.absent() == ["onever", "odue", "oopen"]
+    assert past.absent() == ["olate", "onever", "odue", "oopen"]
+
+
+@pytest.mark.parametrize("outage", ["downtime", "failing source"])
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_late_reply_counts_only_within_an_outage_whether_or_not_the_join_is_paused(past, outage, is_paused):
+    def arrive(document):
+        depot.poll(replace(undated(document), arrival=past.clock.now()))
+        backdate(past)
+
+    start(past, depot := Feed(past, "depot"))
+    past.subscribe()
+    depot.poll()
+    send(past, order("late"))
+    backdate(past)
+    if is_paused:
+        editing.pause(past.account, "watch")
+    past.idle(100, depot.poll)
+    arrive(ship("late", 0))
+    send(past, order("delayed"), order("never"))
+    backdate(past)
+    past.idle(9, depot.poll)
+    if outage == "downtime":
+        past.stop()
+        past.clock.move(timedelta(seconds=120))
+        start(past, depot)
+    else:
+        depot.is_up = False
+        past.idle(120, depot.poll)
+        depot.is_up = True
+    arrive(ship("delayed", 0))
+    past.idle(200, depot.poll)
+    if is_paused:
+        editing.resume(past.account, "watch")
+    past.idle(27, depot.poll)
+    assert past.absent() == ["olate", "onever"]
 
 
 def test_downtime_in_a_pause_counts_once(past):
@@ -210,9 +246,9 @@ def test_no_join_runs_while_the_join_that_feeds_it_is_paused(rig, tmp_path):
         with pytest.raises(InvalidFieldError, match="the join 'watch' reads its stream 'relayed'"):
             editing.pause(rig.account, "relay")
         assert load(clean=True, relay=True) == {"clean", "relay"}
-        rig.publish(order(tenant, start := 0 if tenant else 1000), ship(tenant, start + 5), order(start, start + 6))
+        rig.publish(order(tenant, first := 0 if tenant else 1000), ship(tenant, first + 5), order(first, first + 6))
         rig.idle(67 + GRACE)
-        assert rig.absent() == [f"o{start}"]
+        assert rig.absent() == [f"o{first}"]
         editing.pause(rig.account, "watch")
         assert not load(clean=True, relay=True)
         with pytest.raises(InvalidFieldError, match="the paused join 'relay'; resume that join first"):
@@ -237,14 +273,14 @@ def test_an_absence_is_uncertain_while_no_join_publishes_to_its_stream(rig):
 
     clean = "SELECT <sent>{$o}</sent> FROM depot/ship[order->o] PUBLISH shipped"
     rig.start()
-    for tenant, start in (("acme", 0), (None, 1000)):
+    for tenant, first in (("acme", 0), (None, 1000)):
         rig.become(tenant)
         rig.subscribe(clean, "clean")
         rig.subscribe("SELECT <sent>{$o}</sent> FROM shipped/sent[order->o] PUBLISH relayed", "relay")
         rig.subscribe("shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} relayed/sent[order->b]")
         rig.subscribe(clean, "successor")
         rig.account.unregister("clean")
-        assert (letters(), doubts(start)) == ([], [])
+        assert (letters(), doubts(first)) == ([], [])
         rig.account.unregister("successor")
         assert letters() == [("no_publisher", "watch")]
         rig.run(rig.service._maintenance._watch.look())
@@ -253,7 +289,7 @@ def test_an_absence_is_uncertain_while_no_join_publishes_to_its_stream(rig):
         with rig.service.store.writing() as connection:  # it outlasts the window, and retention
             connection.execute(tables.dead_letter.update().values(refused_at=START))
         rig.run(rig.service.tidy())
-        assert doubts(start + 200) == [("unpublished", "shipped")]
+        assert doubts(first + 200) == [("unpublished", "shipped")]
         rig.subscribe(clean, "clean")
         assert letters() == [("join_state", "watch")]
         edited = rig.account.register(Subscription("relay", "/sent", stream="shop"))

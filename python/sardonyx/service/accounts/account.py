@@ -262,7 +262,7 @@ class Account(Queries):
         display_name: str | None = None,
         paused: bool | None = None,
         before_commit: Callable[[Any], None] | None = None,
-        replay: bool = False,
+        replay: bool | None = None,
         with_samples: bool = False,
     ) -> Registered:
         """Register a subscription, or replace the one of its id; documents published from now on are matched with it.
@@ -272,8 +272,8 @@ class Account(Queries):
         always if it names the stream `notices`. None keeps the `display_name` and whether it is `paused`, except
         that a search which is named after its words gets the name of its new words. An empty name is none.
         `before_commit` gets the connection, to write what must change together with the subscription. An edited join
-        starts from the stored documents, and with `replay` so does a new join. `with_samples` adds to these the samples
-        of its streams, if a backtest counts them.
+        starts from the stored documents. So does a new join with `replay=True`, and by default one that looks back.
+        With `replay=True`, `with_samples` adds the samples of its streams, if a backtest counts them.
         """
         status = Status(display_name, paused, self.clock.now())
         with self.metered():
@@ -306,7 +306,7 @@ class Account(Queries):
         may_publish: bool,
         status: Status,
         before_commit: Callable[[Any], None] | None,
-        replay: bool,
+        replay: bool | None,
     ) -> Registered:
         name = subscription.subscription_id
         known = self.subscription(name)
@@ -329,6 +329,9 @@ class Account(Queries):
         self._publishing.refresh()
         warnings = [*report.warnings]
         if known is not None and not (is_replayed and self.awaits_replies(subscription)):
+            if subscription.language == "xscl" and not (is_replayed or known.is_active):
+                with self.store.reading() as connection:
+                    is_replayed = join_rebuilds.beginning(connection, self.scope.stored(name)) == from_microseconds(0)
             warnings += interruption_warnings(known, subscription, status.paused, is_replayed=is_replayed)
         warnings += (caution(name, reason) for reason in self.unindexed_reasons(name))
         warnings += self._publishing.population.update_database()
@@ -384,17 +387,18 @@ class Account(Queries):
         *,
         max_refused: int | None = None,
         may_publish: bool = True,
+        replay: bool | None = None,
     ) -> RegisterReport:
         """Register many subscriptions, from everything that `Broker.register_many` takes; publishing goes on meanwhile.
 
         Those that are refused are in the report, and stop nothing, unless they are more than `max_refused`: that
         raises `SubscriptionFileError` before anything is written. Rows of files may have every field of a PUT.
-        `may_publish` is that of `register`.
+        `may_publish` and `replay` are those of `register`.
         """
         with self.metered():
             if isinstance(subscriptions, str | os.PathLike):
                 subscriptions = with_options(read(subscriptions, defaults, for_service=True))
-            registration = self._registration(wishes, delay, may_publish, Status(at=self.clock.now()))
+            registration = self._registration(wishes, delay, may_publish, Status(at=self.clock.now()), replay=replay)
             report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
         self.stages.tenants.strikes.forgive_all(self.scope.prefix)
         self._publishing.refresh()
@@ -418,7 +422,7 @@ class Account(Queries):
 
     def _registration(
         self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status,
-        before_commit: Callable[[Any], None] | None = None, replay: bool = False,
+        before_commit: Callable[[Any], None] | None = None, replay: bool | None = None,
     ) -> Registration:  # fmt: skip
         def publish_refusal(stream: str) -> str | None:
             is_tenants = self.tenant_id is None and self.stages.tenants.owner_of(stream).tenant_id is not None

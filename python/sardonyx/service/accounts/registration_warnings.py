@@ -16,15 +16,15 @@ __all__ = ["area_warning", "interruption_warnings", "stream_warning"]
 def interruption_warnings(
     known: StoredSubscription, subscription: Subscription, paused: bool | None, *, is_replayed: bool
 ) -> list[str]:
-    """What was missed, if registering ends a suspension or a pause. A join that `is_replayed` has kept its state."""
+    """What was missed, if registering ends a suspension or a pause. A join that `is_replayed` has its documents."""
     if paused or (since := known.suspended_at or (None if paused is None else known.paused_at)) is None:
         return []
+    was = "paused" if known.paused else "suspended"
     if is_replayed:
-        return [f"it was paused: its results since {since:%Y-%m-%d %H:%M} UTC notify nobody"]
+        return [f"it was {was}: its results since {since:%Y-%m-%d %H:%M} UTC notify nobody"]
     state = ", and the join starts empty" if subscription.language == "xscl" else ""
     if known.delay_seconds is not None and not known.paused:
         state += ", nor perhaps those that still waited for its delay"
-    was = "paused" if known.paused else "suspended"
     return [f"it was {was}: the documents since {since:%Y-%m-%d %H:%M} UTC were not matched with it{state}"]
 
 

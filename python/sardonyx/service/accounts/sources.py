@@ -13,7 +13,7 @@ from typing import Any, Literal, NamedTuple
 from sardonyx.errors import QuotaError, SardonyxError, SettingsError
 from sardonyx.inputs.feeds.links import feed_address, public_url
 from sardonyx.inputs.feeds.opml import Outline, read_opml, write_opml
-from sardonyx.profiles import Profile
+from sardonyx.publishing.clocks import has_business_dates
 from sardonyx.publishing.quotas import exceeded
 from sardonyx.service import outgoing
 from sardonyx.service.accounts.account import Account
@@ -196,12 +196,8 @@ async def add(
     every_seconds: float | None,
     *,
     notify_backlog: bool,
-    chooses_clock: bool = False,
 ) -> Listed:
-    """Follow a feed that was previewed. Raises `SourceConflictError`, `QuotaError`, and what `preview` raises.
-
-    With `chooses_clock`, a new stream gets `clock: arrival` if its profile's time is a business date.
-    """
+    """Follow a feed that was previewed. Raises `SourceConflictError`, `QuotaError`, and what `preview` raises."""
     assert seen.found.url is not None
     assert seen.place is not None
     url, (stream, profile) = seen.found.url, seen.place
@@ -209,7 +205,7 @@ async def add(
     def store() -> SourceKey:
         additions = _Additions(account, every_seconds, _SECONDS, notify_backlog)
         key = additions.take(url, title or seen.found.title, stream, profile)
-        additions.store(chooses_clock=chooses_clock)
+        additions.store()
         return key
 
     async with account.stages.feeds.changing:
@@ -408,10 +404,10 @@ class _Additions:
         self.new.append(AddedFeed(*key, self._tenant, url, _title(title), self._seconds, self._notifies, now))
         return key
 
-    def store(self, *, chooses_clock: bool = False) -> None:
+    def store(self) -> None:
         population = self._account.stages.publishing.population
         made = [
-            _new_stream(name, profile, chooses_clock) if is_new(self._account, name) else AddedStream(name)
+            _new_stream(name, profile) if is_new(self._account, name) else AddedStream(name)
             for name, profile in self._streams.items()
             if name not in population.streams.added
         ]
@@ -419,9 +415,8 @@ class _Additions:
         population.load_streams()
 
 
-def _new_stream(name: str, profile: str | None, chooses_clock: bool) -> AddedStream:
-    by_arrival = chooses_clock and profile is not None and Profile.load(profile).time_is_business_date
-    return AddedStream(name, profile, StreamSettings().keep_days, "arrival" if by_arrival else None)
+def _new_stream(name: str, profile: str | None) -> AddedStream:
+    return AddedStream(name, profile, StreamSettings().keep_days, "arrival" if has_business_dates(profile) else None)
 
 
 def _require_feeds(account: Account) -> None:

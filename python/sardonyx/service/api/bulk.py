@@ -25,7 +25,7 @@ from sardonyx.service.accounts.endpoint_imports import EndpointRow, Imported, pu
 from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.api.description import downloadable, operation_id
 from sardonyx.service.api.endpoint_rows import ENDPOINTS, line_of, read_rows
-from sardonyx.service.api.models import EndpointImportState, EndpointRefusal, ImportState, Refusal
+from sardonyx.service.api.models import EndpointImportState, EndpointRefusal, ImportState, Refusal, Replay
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.settings import RequestLimits
 from sardonyx.store import Delivery
@@ -113,6 +113,7 @@ def router() -> APIRouter:
         request: Request,
         stream: Annotated[str | None, Query(description="The default stream of the rows.")] = None,
         endpoint: Annotated[str | None, Query(description="The default endpoint of the rows.")] = None,
+        replay: Replay = None,
     ) -> Any:
         """Import subscriptions from CSV, TSV, Excel, JSON, JSON lines, YAML, Parquet or an Arrow stream.
 
@@ -126,6 +127,7 @@ def router() -> APIRouter:
                 Delivery(endpoint=endpoint),
                 max_refused=account.owner.limits.import_refusals,
                 may_publish=request.state.key.allows("publish"),
+                replay=replay,
             )
 
         report, private = await files.read(request, account, ReadOptions(Defaults(stream=stream)), register)

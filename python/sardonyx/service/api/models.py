@@ -6,6 +6,7 @@ import json
 from datetime import date, datetime, timedelta
 from typing import Annotated, Any, Literal, Self, cast
 
+from fastapi import Query
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, NonNegativeFloat, PositiveFloat
 
 from sardonyx.errors import InvalidFieldError
@@ -28,6 +29,10 @@ def _time(given: object) -> datetime:
 
 
 Number = Annotated[int, Field(ge=0, lt=2**63)]
+Replay = Annotated[
+    bool | None,
+    Query(description="Whether a new join starts from the stored documents. By default it does if it looks back."),
+]
 """A place in the store."""
 Time = Annotated[datetime, BeforeValidator(_time)]
 """A time in any of the forms that event times may have."""

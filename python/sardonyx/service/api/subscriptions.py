@@ -16,6 +16,7 @@ from sardonyx.service.api.models import (
     DeadlinesState,
     Number,
     RegisteredState,
+    Replay,
     SubscriptionChanges,
     SubscriptionFields,
     SubscriptionState,
@@ -40,13 +41,13 @@ def router() -> APIRouter:
     )
     def register_subscription(
         account: Caller, subscription_id: Name, fields: SubscriptionFields, request: Request, response: Response,
-        replay: bool = False,
+        replay: Replay = None,
     ) -> Any:  # fmt: skip
         """Register a subscription, or replace the one of this id.
 
         Documents that are published after the response are matched with it. An invalid query gets an error with line
         and column. `warnings` says if no stored document would have matched. It ends a suspension, but no pause.
-        An edited join starts from the stored documents of its window. With `replay=true`, a new join does so too.
+        An edited join starts from the stored documents of its window, and so does a new join that looks back.
         """
         subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
         options = {"may_publish": may_publish, "replay": replay, **fields.status()}
@@ -79,7 +80,7 @@ def router() -> APIRouter:
     def pause_subscription(account: Caller, subscription_id: Name) -> Any:
         """Match no further documents with a subscription. Earlier matches are still delivered.
 
-        A join loses its state and its open deadlines, which `warnings` counts.
+        A join gets its state and its open deadlines back when it is resumed, from the stored documents.
         """
         return editing.pause(account, subscription_id)
 

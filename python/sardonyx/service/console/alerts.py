@@ -100,7 +100,7 @@ class Fields:
     changes: str = ""
     """The subscription that is being changed."""
     replay: str = ""
-    """Not empty if a new join is to start from the stored documents."""
+    """Not empty if a new join is to start from the samples and the stored documents, even if it does not look back."""
     safeguard: str = ""
     """Not empty to save the second alerts too, where the form offers them."""
     finished: str = ""
@@ -174,7 +174,8 @@ def router(pages: Pages) -> APIRouter:
                 else:
                     if isinstance(alert, Rule):
                         await asyncio.to_thread(require_one_direction, account, alert)
-                    words, replay = await asyncio.to_thread(form.words_of, alert, fields.finished), bool(fields.replay)
+                    words = await asyncio.to_thread(form.words_of, alert, fields.finished)
+                    replay = True if fields.replay else None
                     name = await save_alert(account, alert, target, fields.name, replay=replay, words=words)
                 await update_second_alerts(
                     account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes

@@ -116,9 +116,7 @@ def router(pages: Pages) -> APIRouter:
             stream, profile = given.stream.strip() or None, given.profile or None
             seen = await sources.preview(account, given.url, stream, profile, given.choice)
             if given.do == "add" and seen.place is not None:
-                new = await sources.add(
-                    account, seen, None, given.every_seconds, notify_backlog=given.notify_backlog, chooses_clock=True
-                )
+                new = await sources.add(account, seen, None, given.every_seconds, notify_backlog=given.notify_backlog)
                 return RedirectResponse(place("sources", added=new.id), 303)
         except SardonyxError as refusal:
             error = refusal

@@ -259,7 +259,7 @@ class Trial:
         try:
             checked = await asyncio.to_thread(self._checked, fields)
             may_publish = request.state.key.allows("publish")
-            replay = bool(fields.replay)
+            replay = True if fields.replay else None
             saved = await edit(self._account, *checked, may_publish=may_publish, replay=replay, with_samples=True)
             await update_second_alerts(self._account, checked[0].subscription_id, is_new=saved.is_new)
         except SardonyxError as error:

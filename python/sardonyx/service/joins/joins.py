@@ -36,6 +36,7 @@ from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.details import Outage
+from sardonyx.store.joins import join_rebuilds
 from sardonyx.store.refusals import around_refusals
 from sardonyx.store.service.pipelines import Unjoined
 from sardonyx.system.serial_thread import SerialThread
@@ -129,6 +130,7 @@ class Joins:
     def start(self) -> None:
         """Start counting time, once this process has claimed the store. The time since its last run was downtime."""
         self._save_tenant_joins()
+        self._note_paused_joins()
         self._read_order.notes.resume()
         undated = dict.fromkeys(self._population.streams.by_arrival, False)  # the last run may have had other clocks
         self._thread.call(partial(self._timekeeper.pauses.note_documents, undated))
@@ -143,7 +145,7 @@ class Joins:
         if engine.dialect.name != "postgresql" or fence_of(engine) is not None:
             for prefixes in self._tenant_joins.unsaved():
                 await asyncio.to_thread(self._thread.call, partial(self._tenant_joins.save, prefixes))
-        if self._deadlines.is_used:
+        if self._deadlines.needs_outages:
             await asyncio.to_thread(self._thread.call, self._timers.catch_up)
             await asyncio.to_thread(self._thread.call, partial(self._timekeeper.heartbeat, is_last=True))
 
@@ -175,7 +177,7 @@ class Joins:
         `wake_delivery` is called on the publishing thread, after each transaction that may have logged notifications.
         """
         async with self._passing_time:
-            is_waiting = self._deadlines.is_used or self._timekeeper.queues.owners()
+            is_waiting = self._deadlines.needs_outages or self._timekeeper.queues.owners()
             if not (is_waiting or (self._deadlines.has_joins and self._source_progress())):
                 self._timekeeper.rest()
                 return
@@ -213,7 +215,7 @@ class Joins:
     def follow(self, changed_tenants: Iterable[str] = ()) -> None:
         """Apply the subscriptions that the index has loaded, and the new quotas of the tenants with these prefixes.
 
-        New joins do not see earlier documents.
+        New joins see earlier documents only through `rebuild`.
         """
         if self._operator_joins.is_outdated:
             self._thread.call(self._operator_joins.save)
@@ -227,27 +229,34 @@ class Joins:
                 changed.update(self._tenant_joins.changed(self._followed_version))
             if changed:
                 self._thread.call(lambda: self._tenant_joins.reload(changed))
+            if version != self._followed_version:
+                self._note_paused_joins()
             self._followed_version = version
 
-    def rebuild(self, *, after_registration: bool = False) -> bool:
-        """Continue the replays of edited joins for one turn, and return whether more can be done.
+    def _note_paused_joins(self) -> None:
+        with self._population.store.reading() as connection:
+            self._deadlines.has_paused_joins = join_rebuilds.has_paused(connection)
 
-        `after_registration`, they get a moment longer, and errors of the store are left to the background job.
+    def rebuild(self, *, after_registration: bool = False) -> bool:
+        """Continue the replays of joins for one turn, and return whether more can be done.
+
+        `after_registration`, they get a moment longer unless a long replay is under way. Errors of the store and the
+        merging of states are then left to the background job.
         """
         if not after_registration:
-            return self._rebuild_for(0)
-        if self._deadlines.has_joins and _REBUILD_SECONDS:
+            return self._rebuild_for(0, merges=True)
+        if self._deadlines.has_joins and _REBUILD_SECONDS and not self._rebuilds.is_busy:
             with suppress(OSError, *DATABASE_ERRORS):
-                return self._rebuild_for(_REBUILD_SECONDS)
+                return self._rebuild_for(_REBUILD_SECONDS, merges=False)
         return self._deadlines.has_joins
 
-    def _rebuild_for(self, seconds: float) -> bool:
+    def _rebuild_for(self, seconds: float, *, merges: bool) -> bool:
         until = time.monotonic() + seconds
         has_more = self._timekeeper.is_started
 
         def take_turn() -> None:
             nonlocal has_more
-            has_more = self._rebuilds.take_turn(self._followed_version)
+            has_more = self._rebuilds.take_turn(self._followed_version, merges=merges)
 
         while has_more:
             self._thread.call(take_turn)

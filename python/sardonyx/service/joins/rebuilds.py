@@ -1,17 +1,22 @@
-"""Runs the replays of edited and resumed joins in turns with publishing, and attaches the states that they make."""
+"""Runs the replays of new, edited and resumed joins in turns with publishing, and attaches their states."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from datetime import timedelta
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from sardonyx.broker import Broker
 from sardonyx.errors import QuotaError
-from sardonyx.model import DeadLetter
+from sardonyx.joins.rebuilt import FOREVER_US
+from sardonyx.model import DeadLetter, from_microseconds, to_microseconds
 from sardonyx.service.joins.commits import JoinCommits
-from sardonyx.service.joins.engines.replay import Replay
+from sardonyx.service.joins.engines.merge import Merge
+from sardonyx.service.joins.engines.replay import Replay, is_new
+from sardonyx.service.joins.engines.replayed_frontiers import Delay
+from sardonyx.service.joins.merges import Merges
 from sardonyx.service.joins.stored import StoredDocuments
 from sardonyx.service.notices.conditions import Conditions
 from sardonyx.service.tenants.registry import Tenants
@@ -21,6 +26,9 @@ from sardonyx.store.service.document_search import DocumentReads
 
 __all__ = ["Rebuilds"]
 
+_R = TypeVar("_R", bound=Replay)
+_CATCHING_UP = timedelta(seconds=1)
+"""How long after the end of a source's backlog or pause its last documents may have been stamped."""
 _TURN_SECONDS = (0.05, 2.0)
 """How long a replay runs before documents have their turn. It gets longer turns while it falls behind them."""
 _GAP = (
@@ -63,29 +71,41 @@ class Rebuilds:
         self._with_samples: set[int] = set()
         """The numbers of those joins among the due ones that include samples."""
         self._version = -1
+        self._merges = Merges(commits, partial(self._new_replay, Merge))
 
-    def take_turn(self, version: int) -> bool:
-        """Continue one replay, and return whether any could. The engines must have the subscriptions of `version`."""
+    @property
+    def is_busy(self) -> bool:
+        """Whether a replay has outlasted a turn, and is not finished. Thread-safe."""
+        return bool(self._running)
+
+    def take_turn(self, version: int, *, merges: bool) -> bool:
+        """Continue one replay, and return whether any could. The engines must have the subscriptions of `version`.
+
+        With `merges`, a turn that no replay takes goes to the merging of rebuilt states.
+        """
         if version != self._version or not self._running:
             self._load(version)
         for owner, rows in self._due.items():
-            throttle = self._tenants.owner_of(owner).throttle
-            started = time.monotonic()
-            cpu_seconds = time.thread_time()
-            try:
-                if throttle is not None:
-                    throttle.require_cpu()
-            except QuotaError:
-                continue
-            self._due[owner] = self._due.pop(owner)
-            try:
-                self._continue(owner, rows, started)
-            finally:
-                if throttle is not None:
-                    throttle.charge(time.thread_time() - cpu_seconds)
-            return True
+            if self._metered(owner, partial(self._continue, owner, rows)):
+                self._due[owner] = self._due.pop(owner)
+                return True
         self._version = -1
-        return False
+        owners = [owner for owner in self._merges.owners() if owner not in self._due] if merges else []
+        return any(self._metered(owner, partial(self._merges.take_turn, owner, _turn_seconds)) for owner in owners)
+
+    def _metered(self, owner: str, work: Callable[[], bool]) -> bool:
+        """The result of some work for an owner; False, without doing it, if the owner's CPU time is used up."""
+        if (throttle := self._tenants.owner_of(owner).throttle) is None:
+            return work()
+        try:
+            throttle.require_cpu()
+        except QuotaError:
+            return False
+        cpu_seconds = time.thread_time()
+        try:
+            return work()
+        finally:
+            throttle.charge(time.thread_time() - cpu_seconds)
 
     def _load(self, version: int) -> None:
         with self._store.reading() as connection:
@@ -95,7 +115,7 @@ class Rebuilds:
         for row in sorted(rows, key=lambda row: (row.document, row.advance)):
             broker = self._deadlines.join_broker(owner := prefix_in(row.subscription_id) if row.is_isolated else "")
             extent = None if broker is None else broker.index.join_extent(row.subscription_id)
-            position = (row.document, row.advance, row.paused_document, row.paused_advance)
+            position = None if is_new(row) else (row.document, row.advance, row.paused_document, row.paused_advance)
             key = (
                 row.subscription if row.subscription in self._with_samples else (position, extent and tuple(extent[0]))
             )
@@ -103,12 +123,37 @@ class Rebuilds:
         owners = [owner for owner in dict.fromkeys([*self._due, *groups]) if owner in groups]
         self._due = {owner: next(iter(groups[owner].values())) for owner in owners}
         self._version = version
-        self._running = {owner: run for owner, run in self._running.items() if run[0].rebuilds == self._due.get(owner)}
+        # A replay of new joins goes on when further joins are registered, which share the next replay.
+        self._running = {
+            owner: run for owner, run in self._running.items() if set(run[0].rebuilds) <= set(self._due.get(owner, ()))
+        }
+        self._due |= {owner: list(replay.rebuilds) for owner, (replay, _) in self._running.items()}
 
-    def _continue(self, owner: str, rows: Sequence[Any], started: float) -> None:
+    def _new_replay(self, kind: type[_R], owner: str, broker: Broker, rows: Sequence[Any]) -> _R:
+        write = partial(self._stored.write_replayed, owner)
+        streams = (self._selective_streams, lambda: self._timekeeper.pauses.dated)
+        return kind(self._store, self._deadlines.memory(owner), owner, broker, rows, write, *streams, self._delays())
+
+    def _delays(self) -> list[Delay]:
+        """The recorded outages that a running join waits for, each until its wait would have ended."""
+        settings = self._tenants.settings
+        outages = self._timekeeper.outages
+        delays = []
+        for outage in (*outages.downtime(), *outages.holds(from_microseconds(0))):
+            since = outage.since - (settings.broker.joins.grace if outage.cause == "down" else timedelta())
+            until_us = FOREVER_US
+            if outage.until is not None:
+                retries = min(outage.until - outage.since, timedelta(seconds=settings.publisher_retry_seconds))
+                wait = retries if outage.cause in ("down", "failing") else timedelta()
+                until_us = to_microseconds(outage.until + max(wait, _CATCHING_UP))
+            delays.append(Delay(outage.stream, to_microseconds(since), until_us))
+        return delays
+
+    def _continue(self, owner: str, rows: Sequence[Any]) -> bool:
+        """Give a replay one turn. Returns True, for `_metered`."""
+        started = time.monotonic()
         self._commits.repair()
         broker = self._deadlines.join_broker(owner)
-        memory = self._deadlines.memory(owner)
         running = self._running.pop(owner, None)
         version = self._version
         self._version = -1  # an error ends the replay
@@ -116,16 +161,14 @@ class Rebuilds:
         copies = {}
         if broker is not None and broker.index.join_meaning(rows[0].subscription_id) is not None:
             if self._exclude_samples(rows[0]) or running is None or running[0].broker is not broker:
-                write = partial(self._stored.write_replayed, owner)
-                streams = (self._selective_streams, lambda: self._timekeeper.pauses.dated)
-                replay = Replay(self._store, memory, owner, broker, rows, write, *streams)
+                replay = self._new_replay(Replay, owner, broker, rows)
                 running = (replay, replay.steps())
             replay, steps = running
             for _ in steps:
-                if time.monotonic() - started >= min(_TURN_SECONDS[0] * 2**replay.slow_rounds, _TURN_SECONDS[1]):
+                if time.monotonic() - started >= _turn_seconds(replay):
                     self._running[owner] = running
                     self._version = version
-                    return
+                    return True
             self._attach(owner, broker, replay)
             settled = replay.settled
             copies = replay.samples.new_copies
@@ -133,6 +176,7 @@ class Rebuilds:
         with self._store.writing() as connection:
             included_samples.save_copies(connection, rows[0].subscription, copies)
             join_rebuilds.finish(connection, rows, settled)
+        return True
 
     def _exclude_samples(self, rebuild: Any) -> bool:
         """Exclude the samples of a join that reads a stream with timestamps, and return whether it had any."""
@@ -158,6 +202,10 @@ class Rebuilds:
         memory = self._deadlines.memory(owner)
         index = broker.index
         state = replay.state
+        is_empty = state.engine.clock_us is None and not any(replay.gaps.values())
+        is_first = all(other.joins.keys().isdisjoint(state.joins) for other in broker.joins.follow_index())
+        if is_empty and is_first and all(map(is_new, replay.rebuilds)):
+            return  # without any document, the main state is as good
         for name, gaps in replay.gaps.items():
             for gap in {gap.is_deleted: gap for gap in gaps}.values():  # the latest gap of each cause
                 text = _GAP.format(gap.stream, gap.until, _DELETED if gap.is_deleted else _UNWANTED)
@@ -176,6 +224,10 @@ class Rebuilds:
                 for stream in published.intersection((index.join_extent(name) or [()])[0]):
                     memory.report(DeadLetter("join_state", _PUBLISHER.format(stream), subscription_id=name))
         if fits:
+            pauses = self._timekeeper.pauses  # it knows no stream that had its documents before the first join
+            pauses.note_documents(
+                {name: True for name, is_dated in replay.is_dated.items() if is_dated and not pauses.is_stamped(name)}
+            )
             if replay.is_resumed or any(row.former is None for row in replay.rebuilds):
                 self._timekeeper.resume_idle_time(
                     owner, state.engine, replay.last_arrival, is_resumed=replay.is_resumed
@@ -183,3 +235,8 @@ class Rebuilds:
             memory.attach(owner, state)
             self._deadlines.measure([owner])
             self._timekeeper.note_rebuilt(owner)
+            self._merges.note_attached(owner, state)
+
+
+def _turn_seconds(replay: Replay) -> float:
+    return float(min(_TURN_SECONDS[0] * 2**replay.slow_rounds, _TURN_SECONDS[1]))

@@ -107,15 +107,15 @@ async def save_alert(
     *,
     replaces: bool = False,
     display_name: str | None = None,
-    replay: bool = False,
+    replay: bool | None = None,
     words: str = "",
 ) -> str:
     """Register an alert or a rule, with a new endpoint if none fits, and return its id: by default, its words.
 
     An alert that it `replaces` stays paused, and its undelivered matches follow it to a new endpoint. `display_name`
-    and `replay` are those of `Account.register`, and a replay includes the samples. A new alert without a `name` is
-    named after `words`, if given. Saving the same again changes nothing. No other subscription's schedule changes, and
-    a refusal leaves nothing behind. Calls for one account must take turns.
+    and `replay` are those of `Account.register`, and `replay=True` includes the samples. A new alert without a `name`
+    is named after `words`, if given. Saving the same again changes nothing. No other subscription's schedule changes,
+    and a refusal leaves nothing behind. Calls for one account must take turns.
 
     Raises `SubscriptionError`, `SettingsError` and `QuotaError`.
     """

@@ -54,6 +54,8 @@ class _Streams(NamedTuple):
     reads: set[tuple[str, str]]
     published: tuple[str, str] | None
     tells_of_a_lack: bool
+    reads_all: bool
+    """Whether it has a block without a stream."""
 
 
 def stored_owner(connection: sa.Connection, prefix: str) -> str:
@@ -86,7 +88,9 @@ def streams_of_join(owner_of: Callable[[str], str], join: Join) -> _Streams:
     published = index.published_stream(name)
     outline = outline_of(index, name)
     tells_of_a_lack = outline is not None and (outline.is_absence or outline.having is not None)
-    return _Streams({(owner, each) for each in reads}, (owner, published) if published else None, tells_of_a_lack)
+    reads_all = outline is not None and None in outline.streams
+    named = {(owner, stream) for stream in reads}
+    return _Streams(named, (owner, published) if published else None, tells_of_a_lack, reads_all)
 
 
 def stored_joins(connection: sa.Connection, *conditions: sa.ColumnElement[bool]) -> list[dict[str, Any]]:

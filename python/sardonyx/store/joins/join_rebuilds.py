@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.store import tables
+from sardonyx.store.db.database import may_rebuild
 from sardonyx.store.details import Details
 from sardonyx.store.joins import reported_requests
 from sardonyx.store.status import IS_PAUSED
@@ -18,16 +19,20 @@ from sardonyx.subscriptions.tabular import FIELDS
 
 __all__ = [
     "beginning",
+    "continuing",
     "due",
     "due_ids",
     "finish",
+    "finished",
     "forget",
+    "has_paused",
     "is_kept",
     "notified",
     "pause",
     "repeat",
     "request",
     "resume",
+    "start_from_stored",
 ]
 
 _rebuild = tables.join_rebuild.c
@@ -59,6 +64,31 @@ def request(connection: sa.Connection, names: Sequence[str], *, are_new: bool = 
     _rewrite(connection, names, requested)
 
 
+def start_from_stored(connection: sa.Connection, names: Sequence[str], *, is_service: bool) -> None:
+    """After some joins are written, ask for rebuilds that also read the documents from before these joins began.
+
+    Samples that a join has left behind stay out. Only the service has the privileges for that.
+    """
+    included = tables.included_sample
+    for start in range(0, len(names) if is_service else 0, 1000):
+        is_named = _subscription.subscription_id.in_(names[start : start + 1000])
+        is_in_force = sa.exists().where(_IS_OWN, _rebuild.began_us.is_(None))
+        numbers = connection.scalars(sa.select(_subscription.number).where(is_named, ~is_in_force)).all()
+        connection.execute(sa.delete(included).where(included.c.subscription.in_(numbers)))
+    request(connection, names, are_new=True)
+    _rewrite(connection, names, lambda _join, _numbers: {"began_us": None})
+
+
+def continuing(connection: sa.Connection, names: Sequence[str]) -> Iterator[dict[str, Any]]:
+    """The `FIELDS` of the stored joins among some ids that have a state, or will get it back after their pause."""
+    has_state = _subscription.suspended_at.is_(None) | sa.exists().where(_IS_OWN, _IS_KEPT)
+    query = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl")
+    query = query.where(has_state if may_rebuild(connection) else sa.true())
+    for start in range(0, len(names), 1000):
+        is_named = _subscription.subscription_id.in_(names[start : start + 1000])
+        yield from (row._asdict() for row in connection.execute(query.where(is_named)).all())
+
+
 def pause(connection: sa.Connection, is_chosen: sa.ColumnElement[bool], now: datetime) -> None:
     """Note where the chosen joins stand, before they are paused. Their rebuild is due when they are resumed."""
 
@@ -88,7 +118,7 @@ def _rewrite(
     """
     if not names:
         return
-    newest = {name: connection.scalar(sa.select(sa.func.max(log.c.number))) or 0 for name, log in _LOGS.items()}
+    newest = _newest(connection)
     version = connection.scalar(sa.select(tables.store.c.version))
     known = (*(_subscription[name] for name in (*FIELDS, "number", "changed_at")), *_rebuild)
     query = sa.select(*known).outerjoin_from(tables.subscription, tables.join_rebuild, _IS_OWN)
@@ -100,6 +130,10 @@ def _rewrite(
         numbers = [row["subscription"] for row in rows]
         connection.execute(sa.delete(tables.join_rebuild).where(_rebuild.subscription.in_(numbers)))
         connection.execute(sa.insert(tables.join_rebuild), rows)
+
+
+def _newest(connection: sa.Connection) -> dict[str, int]:
+    return {name: connection.scalar(sa.select(sa.func.max(log.c.number))) or 0 for name, log in _LOGS.items()}
 
 
 def repeat(connection: sa.Connection, names: Collection[str]) -> None:
@@ -125,9 +159,23 @@ def is_kept(connection: sa.Connection, subscription_id: str) -> bool:
     return bool(connection.scalar(sa.select(sa.exists().where(is_it, _IS_OWN, _IS_KEPT))))
 
 
+def has_paused(connection: sa.Connection) -> bool:
+    """Whether any paused join will get its state back."""
+    return bool(connection.scalar(sa.select(sa.exists().where(_IS_OWN, _IS_KEPT))))
+
+
+def finished(connection: sa.Connection, names: Sequence[str]) -> list[Any]:
+    """The rows of some joins whose rebuild is over, as `due` would give them for a rebuild of new joins from now on."""
+    newest = (sa.literal(number, sa.BigInteger).label(name) for name, number in _newest(connection).items())
+    kept = (column for column in _rebuild if column.name not in _LOGS)
+    query = sa.select(*kept, *newest, _subscription.subscription_id).where(_IS_OWN, _rebuild.document.is_(None))
+    parts = (names[start : start + 1000] for start in range(0, len(names), 1000))
+    return [row for part in parts for row in connection.execute(query.where(_subscription.subscription_id.in_(part)))]
+
+
 def due(connection: sa.Connection) -> Sequence[Any]:
-    """The rebuilds that are due, each with its `subscription_id`, and the `last_version` that has changed that row."""
-    own = (_subscription.subscription_id, _subscription.is_isolated, _subscription.version.label("last_version"))
+    """The rebuilds that are due, each with some columns of its join, and the `last_version` of that join."""
+    own = (*_subscription["subscription_id", "is_isolated", "changed_at"], _subscription.version.label("last_version"))
     return connection.execute(sa.select(*_rebuild, *own).where(_IS_DUE).order_by(_rebuild.subscription)).all()
 
 

@@ -169,7 +169,9 @@ class JoinLookup(Statements):
         """When the last pause ended, for those of some joins that have started empty after it."""
         known = tables.subscription.c
         rebuild = tables.join_rebuild.c
-        has_replayed = sa.exists().where(rebuild.subscription == known.number, rebuild.paused_us.is_not(None))
+        has_replayed = sa.exists().where(
+            rebuild.subscription == known.number, rebuild.paused_us.is_not(None) | rebuild.began_us.is_(None)
+        )
         asked = sa.select(known.subscription_id, known.resumed_at).where(
             known.subscription_id.in_(sa.bindparam("keys", expanding=True)),
             known.resumed_at.is_not(None),

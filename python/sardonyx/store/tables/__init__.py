@@ -35,6 +35,7 @@ from sardonyx.store.tables.joins import (
     outage,
     reported_request,
     single_watermark,
+    stream_clock,
     uptime,
 )
 from sardonyx.store.tables.notifications import (
@@ -128,6 +129,7 @@ __all__ = [
     "stop_secret",
     "store",
     "stream",
+    "stream_clock",
     "stream_gaps",
     "strike",
     "subscription",

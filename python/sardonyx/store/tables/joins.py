@@ -71,6 +71,14 @@ join_period = Table(
 
 `lateness_us` is null for the period of the releases that have not recorded it."""
 
+stream_clock = Table(
+    "sardonyx_stream_clock",
+    metadata,
+    Column("stream", Text, primary_key=True),
+    Column("clock", Text, nullable=False),
+)
+"""For each stream whose profile has business dates, its clock at the last start of the service."""
+
 single_watermark = Table(
     "sardonyx_single_watermark", metadata, Column("last_document", NUMBER, primary_key=True, autoincrement=False)
 )

@@ -76,6 +76,8 @@ class Deadlines:
         """The owners that had many open deadlines when that was last measured."""
         self.has_fired = False
         """Whether an advance has changed a state. `JoinCommits` resets it after a commit or a failure."""
+        self.has_paused_joins = False
+        """Whether a paused join will get its state back. `Joins` keeps it current."""
 
     def memory(self, owner: str) -> JoinMemory:
         """What saves and restores an owner's state."""
@@ -125,6 +127,11 @@ class Deadlines:
     def is_used(self) -> bool:
         """Whether any join uses timers. Thread-safe."""
         return next(self.brokers(), None) is not None
+
+    @property
+    def needs_outages(self) -> bool:
+        """Whether outages must be recorded, also for a join that is resumed later. Thread-safe."""
+        return self.has_paused_joins or self.is_used
 
     def find(self, subscription_id: str) -> RunningJoin | None:
         """A join with timers, by its stored id. Thread-safe."""

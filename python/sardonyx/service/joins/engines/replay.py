@@ -1,4 +1,4 @@
-"""`Replay`: rebuilds the state of some edited or resumed joins from the stored documents, in short steps."""
+"""`Replay`: rebuilds the state of some new, edited or resumed joins from the stored documents, in short steps."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import stated_times
-from sardonyx.joins.outline import outline_of
+from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined, JoinOutput
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_join
 from sardonyx.joins.reception import Reception
-from sardonyx.model import Document, from_microseconds, to_microseconds
+from sardonyx.joins.undated import is_undated
+from sardonyx.model import Document, Stamp, from_microseconds, to_microseconds
 from sardonyx.service.joins.engines.join_state import JoinMemory, tenant_key
-from sardonyx.service.joins.engines.replayed_frontiers import ReplayedFrontiers
+from sardonyx.service.joins.engines.replayed_frontiers import HOLD, Delay, Frontiers, ReplayedFrontiers, frontiers_at
 from sardonyx.service.joins.engines.replayed_samples import ReplayedSamples
 from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_absences, settle_others
 from sardonyx.settings import microseconds
@@ -35,9 +36,10 @@ from sardonyx.store.joins import join_advances, join_queue, join_rebuilds
 from sardonyx.store.joins.join_advances import Advance, Logged
 from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.store.reading import history
+from sardonyx.store.scope import NOTICES
 from sardonyx.subscriptions import tabular
 
-__all__ = ["Gap", "Replay", "WriteJoined"]
+__all__ = ["Gap", "Replay", "WriteJoined", "is_new"]
 
 WriteJoined = Callable[[Sequence[Document], Sequence[int], Joined], None]
 """Writes the results of some stored documents, which are given with their numbers."""
@@ -70,11 +72,14 @@ class Replay:
        them is late.
     2. The deadlines of both, and the log, show which results are no news (see `settling`).
     3. The documents since the edit are joined in the order in which the owner's engine got them, and their pairs are
-       written, unless the log has them. No deadline could fire meanwhile, so an undated reply among these documents
-       counts even if it is too late for the new window (see `ReplayedFrontiers`).
+       written, unless the log has them. No deadline could fire meanwhile, so after an edit an undated reply among these
+       documents counts even if it is too late for the new window (see `ReplayedFrontiers`).
 
     Resuming a join counts as an edit. The documents of the pause belong to the first step, so their pairs and totals
     notify nobody. But its deadlines have fired only up to the pause, and so all later ones are still open.
+
+    New joins need not have been registered together. The first registration then counts as the edit, and each later
+    join is silent in the third step until its registration.
 
     Nothing else is stored, so a replay that is interrupted starts again. Its deadlines fire once `state` is attached.
     """
@@ -89,11 +94,12 @@ class Replay:
         write: WriteJoined,
         selective_streams: Callable[[], Collection[str]],
         dated_streams: Callable[[], Collection[str]],
+        delays: Sequence[Delay],
     ) -> None:
         """`rebuilds` are rows of `join_rebuilds.due`, whose joins the `broker` has. A join with samples comes alone.
 
         `selective_streams` gives the streams of which only the documents that some subscription wanted are stored,
-        and `dated_streams` the streams whose documents state their time.
+        and `dated_streams` the streams whose documents state their time. `delays` are the recorded outages.
         """
         self._store = store
         self._memory = memory
@@ -110,6 +116,9 @@ class Replay:
             self._register(row)
         names = [row.subscription_id for row in rebuilds]
         self._reach_us, former_us = (_reach_us(broker.index, each.index, names) for each in self._engines)
+        edited = (row.subscription_id for row in rebuilds if row.former is not None and row.paused_document is None)
+        self._extended = {name for name in edited if _looks_back(self._engine, name) > _looks_back(self._former, name)}
+        """The joins that look back only since their edit."""
         self._longest_us = max(self._reach_us, former_us)
         self._has_absences = any(each.has_absences for each in self._former.stream_sets())
         read = {stream for engine in self._engines for each in engine.stream_sets() for stream in each.streams}
@@ -118,14 +127,24 @@ class Replay:
         self._streams = readable if None in read else named
         self._unbegun = sorted((row for row in rebuilds if row.began_us), key=lambda row: row.began_us, reverse=True)
         self._frontiers = ReplayedFrontiers(dated_streams)
+        self._delays = [delay for delay in delays if self._reads(delay.stream)]
         self._can_hold = any(each.has_absences for each in self._engine.stream_sets())
         self._earlier = {row.subscription_id: json.loads(row.settled) for row in rebuilds if row.settled}
         """By subscription id, the `settled` of the previous rebuild."""
         self._held = {(after, last) for each in self._earlier.values() for after, last in each.get("held", ())}
         """For each earlier rebuild, the numbers of the last document before its edit and before its end."""
         self.is_resumed = self._edit.paused_document is not None
-        if self.is_resumed:  # no deadline could fire during the pause either
-            self._held.add((self._edit.paused_document, self._edit.document))
+        self._paused = {(after, last) for each in self._earlier.values() for after, last in each.get("paused", ())}
+        """For each pause, the numbers of the last document before its start and before its end."""
+        if self.is_resumed:
+            self._paused.add((self._edit.paused_document, self._edit.document))
+        self._is_edit = not self.is_resumed and any(row.former is not None for row in rebuilds)
+        self._position = (self._edit.document, self._edit.advance)
+        """The numbers of the last document and the last advance that the third step has read."""
+        self._unregistered: list[tuple[Any, Settled]] = []
+        """The new joins whose registration the third step has not reached, the earliest last."""
+        self.is_dated: dict[str, bool] = {}
+        """By stream, whether the last replayed document has stated its time."""
         self.samples = ReplayedSamples(store, self._edit.subscription)
         self.last_arrival: datetime | None = None
         """When the newest document that the joins have got was received."""
@@ -183,12 +202,20 @@ class Replay:
             times = resumed = EditTimes(*[-FOREVER_US] * 4)
         settled_earlier = {name: Settled(each["until_us"], each["requests"]) for name, each in earlier.items()}
         yield from self._settle(min([first, *self.samples.numbers[:1]]), times, resumed, settled_earlier)
+        self.state.answered_us = times.open_from_us - 1
         last = yield from self._catch_up()
-        spans = [*self._held, (self._edit.document, last)]
-        held = sorted((after, end) for after, end in spans if after < end and first <= end)
+        self._reach_registrations(last + 1)
+        if self._is_edit:
+            self._held.add((self._edit.document, last))
+        periods = {
+            name: sorted((after, end) for after, end in spans if after < end and first <= end)
+            for name, spans in (("held", self._held), ("paused", self._paused))
+        }
         for name, (until_us, requests, _) in self.state.joins.items():
             times_us = {"edit_us": edit_us, "until_us": until_us, "widened_us": self._widened_us[name]}
-            self.settled[name] = json.dumps({**times_us, "requests": sorted(requests or ()), "held": held})
+            outline = outline_of(self._engine.index, name)
+            lenient = periods if outline is not None and outline.awaits_replies else {}
+            self.settled[name] = json.dumps({**times_us, "requests": sorted(requests or ()), **lenient})
         self._note_gaps(clock_us, times.open_from_us - self._longest_us)
         self.state.replayed_us = self._engine.clock_us or -FOREVER_US
         self.state.ended_us = to_microseconds(self._memory.now())
@@ -212,19 +239,28 @@ class Replay:
             waiting.update(logged.advance.documents or ())
         for step in self._history((first - 1, 0), (edit.document, edit.advance), is_past=True):
             if not isinstance(step, Advance):
-                for is_held, stored in groupby((each for each in step if each[0] not in waiting), self._was_held):
-                    self._frontiers.prepare(self._engines, is_held=is_held)
+                joined = (numbered for numbered in step if numbered[0] not in waiting)
+                for frontiers, stored in groupby(joined, self._frontiers_of):
+                    self._frontiers.prepare(self._engines, frontiers)
                     self._join_past(list(stored), first)
-            elif step.pause is not None and self._has_absences:
+            elif step.pause is not None and (self._has_absences or self._can_hold):
                 self._frontiers.report(self._engines, step.time_us, step.pause)
             yield
-        self._frontiers.prepare(self._engines, is_held=False)
+        self._frontiers.prepare(self._engines)
         while self._unbegun:
             self._register(self._unbegun.pop())
 
-    def _was_held(self, stored: tuple[int, Document]) -> bool:
-        """Whether a document arrived during an earlier rebuild. If it counted as a reply then, it must count again."""
-        return self._can_hold and any(after < stored[0] <= last for after, last in self._held)
+    def _frontiers_of(self, stored: tuple[int, Document]) -> Frontiers | None:
+        """The frontiers for a past document; None for the logged ones. A reply that once counted must count again."""
+        number, document = stored
+        if not self._can_hold:
+            return None
+        if any(after < number <= last for after, last in self._held):
+            return HOLD
+        arrival = document.timestamp or document.arrival
+        if arrival is not None and any(after < number <= last for after, last in self._paused):
+            return frontiers_at(self._delays, to_microseconds(arrival))
+        return None
 
     def _settle(
         self, first: int, times: EditTimes, resumed: EditTimes, earlier: Mapping[str, Settled]
@@ -250,10 +286,41 @@ class Replay:
             settle, known = (settle_absences, reported) if outline.is_absence else (settle_others, logged)
             owes_nothing = self.is_resumed and not outline.awaits_replies
             owed = () if owes_nothing else former.get(name, ())
-            given = (owed, new.get(name, ()), known, earlier.get(name, _UNSETTLED), resumed if owes_nothing else times)
-            joins[name] = settle(*given) if is_timed else _UNSETTLED
+            own_times = resumed if owes_nothing else times
+            if (is_new(row) or name in self._extended) and self._engine.clock_us is not None:
+                own_times = times._replace(passed_us=self._past_until_us(self._edit, outline, times.passed_us))
+            given = (owed, new.get(name, ()), known, earlier.get(name, _UNSETTLED), own_times)
+            settled = settle(*given) if is_timed else _UNSETTLED
+            if row.document > self._edit.document:
+                self._unregistered.insert(0, (row, settled))
+            else:
+                joins[name] = settled
             yield
         self.state.joins = joins
+
+    def _past_until_us(self, row: Any, outline: JoinOutline, passed_us: int) -> int:
+        """`EditTimes.passed_us` for a new join at its registration: its earlier results notify nobody."""
+        clock_us = self._engine.clock_us or -FOREVER_US
+        if not any(self.is_dated.values()):  # time has gone on since the last document
+            clock_us = max(clock_us, min(map(to_microseconds, (row.changed_at, self._memory.now()))))
+            waiting_us = (delay.since_us for delay in self._delays if delay.until_us >= clock_us)
+            passed_us = max(passed_us, min([clock_us, *waiting_us]))
+        return passed_us if outline.awaits_replies else clock_us + int(outline.is_absence)
+
+    def _reach_registrations(self, number: int) -> None:
+        """Let the new joins notify that were registered before the document with a number."""
+        while self._unregistered and self._unregistered[-1][0].document < number:
+            row, settled = self._unregistered.pop()
+            outline = outline_of(self._engine.index, name := row.subscription_id)
+            assert outline is not None
+            past_us = self._past_until_us(row, outline, self._engine.clock_us or -FOREVER_US)
+            if settled.requests is not None:
+                _, pending = self._engine.pending(name, self._engine.pending(name, 0)[0])
+                overdue = (documents[-1] for documents, due_us in pending if due_us < past_us)
+                settled = settled._replace(requests={*settled.requests, *overdue})
+            elif outline.needs_time:
+                settled = settled._replace(until_us=max(settled.until_us, past_us))
+            self.state.joins = {**self.state.joins, name: settled}
 
     def _former_progress(self, document: int, advance: int, empty_us: int) -> tuple[int, int, int]:
         """`EditTimes.open_from_us`, the least progress of an input that was behind, and `EditTimes.fired_us`.
@@ -357,6 +424,7 @@ class Replay:
             documents = [document for _, document in page]
             if len(self._unbegun) == len(self.rebuilds):
                 continue
+            self._note_dated(documents)
             routed = {*self._memory.given_to(self._owner, documents), *([0] if page[0][0] == first else ())}
             self.last_arrival = documents[max(routed)].arrival if routed else self.last_arrival
             for engine, given in zip(self._engines, ([documents[at] for at in sorted(routed)], documents), strict=True):
@@ -366,9 +434,16 @@ class Replay:
                     kinds = {*output.errors["kind"].to_pylist(), *output.notifications["kind"].to_pylist()}
                     self.was_full |= not kinds.isdisjoint(("state_limit", "absence"))
 
+    def _note_dated(self, documents: Iterable[Document]) -> None:
+        settings = self.broker.settings.joins
+        for document in documents:
+            if document.stream != NOTICES:
+                is_stamped = isinstance(document.timestamp, Stamp) or is_undated(document, settings)
+                self.is_dated[document.stream or ""] = not is_stamped
+
     def _catch_up(self) -> Generator[None, None, int]:
         """Join the documents since the edit, and return the number of the last one."""
-        position = (self._edit.document, self._edit.advance)
+        position = self._position
         tenant = tenant_key(self._owner)
         gap = FOREVER_US
         store = self._store
@@ -388,14 +463,21 @@ class Replay:
                     queued = join_queue.queued_between(self._store, step[0][0], step[-1][0])
                     self._join_new([stored for stored in step if (tenant, stored[0]) not in queued])
                 yield
-            position = end
-        self._frontiers.prepare([self._engine], is_held=False)
+            position = self._position = end
+        self._frontiers.prepare([self._engine])
         return int(position[0])
 
     def _join_new(self, stored: _Stored) -> None:
-        if not stored:
-            return
-        self._frontiers.prepare([self._engine], is_held=self._can_hold)
+        while stored:
+            self._reach_registrations(stored[0][0])
+            last = self._unregistered[-1][0].document if self._unregistered else FOREVER_US
+            page = list(takewhile(lambda numbered: numbered[0] <= last, stored))  # noqa: B023
+            self._join_page(page)
+            stored = stored[len(page) :]
+
+    def _join_page(self, stored: _Stored) -> None:
+        self._frontiers.prepare([self._engine], HOLD if self._can_hold and self._is_edit else None)
+        self._note_dated(document for _, document in stored)
         stored = [stored[at] for at in self._memory.given_to(self._owner, [document for _, document in stored])]
         self.last_arrival = stored[-1][1].arrival if stored else self.last_arrival
         withheld = DocumentOutcomes(self._store).withheld([number for number, _ in stored])
@@ -445,12 +527,27 @@ class Replay:
                 gaps += (Gap(stream, from_microseconds(widened_us), is_deleted=False) for stream in selective)
             gaps = sorted((gap for gap in gaps if needed_us < to_microseconds(gap.until)), key=attrgetter("until"))
             self.gaps[name] = gaps
-            lower_us, upper_us = outline.windows_us[-1] if outline.is_absence else (0, 0)
             of_replies = (gap for gap in gaps if outline.reads_derived or outline.streams[-1] in (None, gap.stream))
             # The window of a late request may begin before the replay does.
             complete_us = max([start_us, *(to_microseconds(gap.until) for gap in of_replies)])
-            joins[name] = joins[name]._replace(uncertain_until_us=complete_us + (upper_us or 0) - (lower_us or 0))
+            joins[name] = joins[name]._replace(uncertain_until_us=complete_us + self._absence_span_us(name))
         self.state.joins = joins
+
+    def _absence_span_us(self, name: str) -> int:
+        """The length of the window of an absence; 0 for any other join."""
+        outline = outline_of(self._engine.index, name)
+        assert outline is not None
+        lower_us, upper_us = outline.windows_us[-1] if outline.is_absence else (0, 0)
+        return (upper_us or 0) - (lower_us or 0)
+
+
+def is_new(rebuild: Any) -> bool:
+    """Whether a row of `join_rebuilds.due` is that of a join which has had no state."""
+    return rebuild.former is None and rebuild.paused_document is None
+
+
+def _looks_back(engine: JoinEngine, name: str) -> bool:
+    return (outline := outline_of(engine.index, name)) is not None and outline.looks_back
 
 
 def _wanted(index: _core.Index, name: str) -> object:

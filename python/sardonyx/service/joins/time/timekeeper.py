@@ -146,7 +146,7 @@ class Timekeeper:
         self.queues.repair()
         self.outages.resume(beat.outages, now)
         self.pauses.resume(uptime.load_dated(self._store))
-        if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
+        if beat.running_at is not None and beat.running_at < now and self._deadlines.needs_outages:
             self.outages.add(Outage("down", beat.running_at, now))
             self.pauses.add_downtime(now)
         self.recovery.follow(self.outages, now, self._uptime.total_us)

@@ -21,7 +21,7 @@ def clock_warnings(account: Account, chosen_streams: Collection[str]) -> list[st
     streams = account.stages.publishing.population.streams
     who = "" if account.tenant_id is None else "ask the operator to "
     return [
-        f"This rule can miss documents. The stream {name} times them by their date of issue, so one that arrives after "
+        f"This rule can miss documents. The stream {name} times them by the date in them, so one that arrives after "
         f"a newer one is late, and does not count. To count them all, {who}{arrival_setting(streams, name)}."
         for name in account.streams
         if (name in chosen_streams or "" in chosen_streams) and _may_be_late(account, name)
@@ -35,8 +35,6 @@ def _may_be_late(account: Account, stream: str) -> bool:
     # Only polled sources, such as folders and feeds, take the profile's date.
     runners = account.stages.supervisor.runners
     polled_sources = sum(runner.stream == stream and runner.poll_seconds is not None for runner in runners)
-    if profile.time_is_business_date:
-        return polled_sources > 0 or stream in streams.added
     # Disorder between several sources is harmless, because joins wait for each source.
     return polled_sources == 1 and _has_disorder(account, stream)
 

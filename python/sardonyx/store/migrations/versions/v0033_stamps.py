@@ -1,4 +1,4 @@
-"""Which timestamps are only arrivals, and under which `lateness` the log of joins was written."""
+"""Which timestamps are only arrivals, the clocks of streams, and the `lateness` of the log of joins."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -12,9 +12,20 @@ _NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 
 
 def upgrade() -> None:
-    """Add the column and the table, and fill both for the stored documents."""
+    """Add the column and the tables, and describe the stored documents in them."""
     _mark_stamps()
     _end_earlier_releases(op.get_bind())
+    _add_stream_clocks()
+
+
+def _add_stream_clocks() -> None:
+    op.create_table(
+        "sardonyx_stream_clock",
+        sa.Column("stream", sa.Text),
+        sa.Column("clock", sa.Text, nullable=False),
+        sa.PrimaryKeyConstraint("stream", name="sardonyx_stream_clock_pkey"),
+    )
+    copy_privileges(("sardonyx_stream_clock", "sardonyx_dated_stream"))
 
 
 def _mark_stamps() -> None:
