@@ -85,7 +85,7 @@ class DocumentReads:
     def _as_samples(self, query: sa.Select[*tuple[Any, ...]]) -> list[Candidate]:
         return [
             Candidate(number, number, name, stream, received_at, size, day, is_sample=True)
-            for number, name, stream, _, received_at, size, day in self._rows(query.add_columns(_sample.day))
+            for number, name, stream, *_, received_at, size, day in self._rows(query.add_columns(_sample.day))
         ]
 
     def with_key(self, search_key: bytes, limit: int) -> list[Candidate]:
