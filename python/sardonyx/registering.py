@@ -29,7 +29,9 @@ _NEVER_MATCHING_TOLD = 100
 """Of so many filters that can never match `register_batches` says why; of the others how many they are."""
 
 
-def register_one(index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool) -> list[str]:
+def register_one(
+    index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool = True
+) -> list[str]:
     """Register a subscription, and return the warnings about it; raises `SubscriptionError`.
 
     `has_joined` says that there is a join state, which a changed join loses.

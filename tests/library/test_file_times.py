@@ -81,7 +81,7 @@ def test_times_that_are_declared_for_another_stream_do_not_count():
 
 
 @pytest.mark.parametrize(
-    "query", [PAIR.replace("/order", "shop/order").replace("/ship", "shop/ship"), "/x[@id->a] JOIN{a = b, 1 h} /y[@id->b]"]
+    "query", ["shop" + PAIR.replace("/ship", "shop/ship"), "/x[@id->a] JOIN{a = b, 1 h} /y[@id->b]"]
 )
 def test_files_that_no_join_reads_need_no_time(query):
     assert len(joining(query).publish_many(read_documents("in", stream="news"))) == 2
