@@ -776,6 +776,7 @@ def join_in_step(
     trees: Sequence[Tree | None] | None,
     size_limit: int,
     follow_up_limit: int,
+    time_forms: Any | None = None,
 ) -> tuple[int, dict[int, dict[str, Any]]]:
     """`JoinState.publish` for several states; `readers` has for each document the places of the states that get it.
 
@@ -790,7 +791,7 @@ class JoinState:
 
     Where documents are given, `payloads` is an Arrow array of binary or string documents, `ids` of strings,
     `timestamps_us` of int64 (null: as the stream declares), `streams` of strings or null; `texts` are documents given
-    as text whose payload is null.
+    as text whose payload is null, and `time_forms` has the `TimeForm` of each timestamp as uint8.
     """
 
     def __new__(
@@ -805,6 +806,7 @@ class JoinState:
         grace_us: int = 0,
         ahead_us_by_stream: Mapping[str, int] | None = None,
         declared_times: Sequence[Any] = ...,
+        time_zones: Sequence[tuple[str | None, TimeZone]] = ...,
     ) -> JoinState:
         """An empty state; `JoinSettings` describes the settings, and `DeclaredTime` the `declared_times`."""
     def publish(
@@ -821,6 +823,7 @@ class JoinState:
         now_us: Any | None = None,
         trees: Sequence[Tree | None] | None = None,
         matching: tuple[str, int, Index | None] | None = None,
+        time_forms: Any | None = None,
     ) -> dict[str, Any]:
         """Join documents, each as a batch of its own or all together.
 
@@ -856,6 +859,7 @@ class JoinState:
         streams: Any | None = None,
         texts: Any | None = None,
         threads: int = 1,
+        time_forms: Any | None = None,
     ) -> dict[str, Any]:
         """Stage 1 alone; nothing is kept. Keys: `witnesses`, which `hear` takes, and `errors`."""
     def witness_tables(
@@ -902,9 +906,15 @@ class JoinState:
         """See `JoinEngine.report_progress`; each input has the fields of `InputProgress`."""
     def use_clock(self, has_clock: bool) -> None:
         """See `JoinEngine.use_clock`."""
-    def warnings_of_assumed_zone(self) -> list[tuple[Any, str]]:
-        """See `JoinEngine.warn_of_assumed_zone`."""
-    def stream_sets(self, index: Index) -> list[tuple[int, list[str | None], int | None, int | None, int | None, bool]]:
+    def is_ambiguous_advance(self, index: Index, time_us: int, is_local: bool) -> bool:
+        """Whether the zone of local times decides which deadlines an advance fires; `is_local` describes its time."""
+    def keep_utc_like(self, other: JoinState) -> None:
+        """Read local times as UTC for the stream sets for which another state does."""
+    def used_streams(self) -> list[str]:
+        """The named streams that have had a document."""
+    def stream_sets(
+        self, index: Index
+    ) -> list[tuple[int, list[str | None], int | None, int | None, int | None, bool, bool]]:
         """The fields of each `sardonyx.joins.engine.StreamSet`."""
     def timestamps(
         self,
@@ -915,8 +925,9 @@ class JoinState:
         streams: Any | None = None,
         texts: Any | None = None,
         trees: Sequence[Tree | None] | None = None,
+        time_forms: Any | None = None,
     ) -> dict[str, Any]:
-        """Read timestamps; nothing is kept. Keys: `timestamps` (`document`, `timestamp_us`), `errors`, `warnings`."""
+        """Read timestamps; nothing is kept. Keys: `timestamps` (`document`, `timestamp_us`) and `errors`."""
     def pending(self, index: Index, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:
         """How many things a subscription waits for, and the document ids and due times of the `limit` earliest."""
     @property

@@ -192,7 +192,7 @@ class Batches:
         self._reception = Reception(settings.joins, dates_all_streams=ALL_STREAMS in engine.settings)
         self._repairer, self._matcher = repairer, matcher
         self._threads, self._limits = settings.threads, settings.limits
-        self._clock = BrokerClock(engine, self._reception, settings.joins, losses)
+        self._clock = BrokerClock(engine, self._reception, settings.joins)
         self._losses = losses
         self.watch = MatchWatch(engine.index, settings.limits, losses)
 
@@ -365,12 +365,11 @@ class Batches:
             if chunk:
                 found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
             return
-        self._clock.see(chunk)
         if hold is not None and is_last:
             hold.release()
         elif hold is not None:
             hold.hold(chunk)
-        arrived = self._reception.receive(chunk, now)
+        arrived = self._clock.checked(self._reception.receive(chunk, now))
         output = self._join(arrived, together, threads, shares, routes)
         if hold is not None and hold.has_yielded and "late_document" in output.errors["kind"].to_pylist():
             found.doubt_deadlines()
@@ -408,7 +407,7 @@ class Batches:
         for rows in [table] if is_one_unit else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
             if self._joins(view):
-                self._clock.see_table(rows, documents.schema)
+                arrived = self._clock.checked(arrived)
                 repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads), arrived.trees)
                 arrived = arrived._replace(payloads=repaired, trees=None) if repairs else arrived
                 output = self._join(arrived, together, threads)
@@ -440,21 +439,27 @@ class Batches:
             column, arrived.streams, workers, self._matcher, view, arrivals_us=arrived.now_us, trees=trees
         )
 
-    def advance(self, target: datetime | timedelta, ids: NotificationIds) -> PublishReport:
+    def advance(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishReport:
         """As `Broker.advance`."""
         found, now_us = _Report(ids), to_microseconds(datetime.now(UTC))
-        output = self._engine.advance(self._clock.advance(target), now_us)
+        outputs = self._advanced(target, now_us)
         self._add_unreturned(found)
-        found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
+        for output in outputs:
+            found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
         return found.report(0)
 
-    def advance_tables(self, target: datetime | timedelta, ids: NotificationIds) -> PublishTables:
+    def advance_tables(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishTables:
         """As `Broker.advance_batch`."""
         found, now_us = BatchTables(ids), to_microseconds(datetime.now(UTC))
-        output = self._engine.advance(self._clock.advance(target), now_us)
+        outputs = self._advanced(target, now_us)
         self._add_unreturned(found)
-        found.add_joined(output, None, self._match_derived(output, now_us, None))
+        for output in outputs:
+            found.add_joined(output, None, self._match_derived(output, now_us, None))
         return found.report(0)
+
+    def _advanced(self, target: datetime | timedelta | None, now_us: int) -> list[JoinOutput]:
+        advances = self._clock.advances(target)
+        return [self._engine.advance(time_us, now_us, stream_sets=stream_sets) for time_us, stream_sets in advances]
 
     def _add_unreturned(self, found: _Report | BatchTables) -> None:
         while self._unreturned:

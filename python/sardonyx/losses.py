@@ -44,10 +44,6 @@ _MISTAKES = {
         "Broker.%s does not run joins, such as the subscription %r: they do not see this document, and give no "
         "notification for it. Use publish, publish_many or publish_batch"
     ),
-    "naive_time": (
-        "the time %s has no time zone, so it counts as UTC, but joins compare it with the real clock. If it is local "
-        "time, deadlines fire too early or too late. Give it a zone, as datetime.now(UTC) does"
-    ),
     "swapped": (
         "the subscription %r has the query %r: the two look swapped. The id comes first, and then the query, also in "
         "a dict of queries"
@@ -62,10 +58,6 @@ _MISTAKES = {
     "likely_cause": (
         "nothing has matched the first %s documents, perhaps because of a mistake in the subscription %r: %s. See "
         "Broker.explain"
-    ),
-    "unused_timestamps": (
-        "JoinSettings.timestamps names %s, but a joined document has %s, so it gets its arrival time instead of the "
-        "time that it states. Give the document a stream of that name, or write Broker(timestamp=XPATH) for all streams"
     ),
     "no_stream": (
         "a document has no stream, so the subscriptions that read a named stream, such as %r, do not see it. Give the "
@@ -82,6 +74,7 @@ _SETTINGS = {
     "limits.json_documents": "Broker(json=True)",
     "limits.repair": 'Broker(BrokerSettings(limits={"repair": True}))',
     "JoinSettings.lateness": 'Broker(lateness="5 min"), with the longest delay',
+    "Set time_zone": 'Broker(time_zone="Europe/Berlin")',
 }
 
 

@@ -128,10 +128,26 @@ def test_a_quiet_period_releases_its_results_and_a_count_falls_at_the_end():
     assert found(match("--json")) == [("few", "b"), ("few", "c"), ("quiet", "b"), ("quiet", "c"), ("quiet", "d")]
 
 
-@pytest.mark.parametrize(("options", "absences", "warnings"), [([], 1, 1), (["--time-zone", "America/Chicago"], 0, 0)])
-def test_local_times_need_a_time_zone(caplog, options, absences, warnings):
+@pytest.mark.parametrize(("options", "letters"), [([], 1), (["--time-zone", "America/Chicago"], 0)])
+def test_local_times_need_a_time_zone(options, letters):
     query = "/sent[@id->a] NOT FOLLOWED BY{a = b, 1 min} /ack[@id->b]"
     arguments = ["match", "--language", "xscl", "-q", query, "--record", "*", "--timestamp", "/*/@at", "--json"]
     events = "<sent id='1' at='20260504090000'/><ack id='1' at='20260504090001-0500'/>"
     result = CliRunner().invoke(main, [*arguments, *options, "-"], input=events, catch_exceptions=False)
-    assert (result.stdout.count('"absence"'), caplog.text.count("(--time-zone)")) == (absences, warnings)
+    assert (result.stdout.count('"absence"'), result.stdout.count("Set --time-zone")) == (0, letters)
+
+
+@pytest.mark.parametrize(
+    ("options", "exit_code", "absences"),
+    [
+        (["--until", "2026-05-04T14:30:00"], 2, 0),
+        (["--until", "2026-05-04T14:30:00", "--time-zone", "Europe/Berlin"], 0, 0),
+        (["--until", "2026-05-04T14:30:00", "--time-zone", "UTC"], 0, 1),
+        (["--until", "2026-05-05"], 0, 1),
+    ],
+)
+def test_a_local_until_needs_a_time_zone_beside_zoned_times(options, exit_code, absences):
+    query = "/sent[@id->a] NOT FOLLOWED BY{a = b, 1 h} /ack[@id->b]"
+    arguments = ["match", "--language", "xscl", "-q", query, "--timestamp", "/*/@at", "--json", *options, "-"]
+    result = CliRunner().invoke(main, arguments, input="<sent id='1' at='2026-05-04T13:00:00Z'/>")
+    assert (result.exit_code == 2, result.stdout.count('"absence"')) == (exit_code == 2, absences)

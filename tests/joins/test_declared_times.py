@@ -1,4 +1,4 @@
-"""Event times that documents state: one XPath for all, time zones, and the warnings about misread times."""
+"""Event times that documents state: one XPath for all, time zones, and times that cannot be read."""
 
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
@@ -74,7 +74,7 @@ def test_explain_reads_the_declared_time(subscription):
         (None, {"timestamp": "/*/@"}, "the timestamp: "),
         (None, {"timestamp": datetime.now(UTC)}, "must be the XPath"),
         (None, {"timestamp": "/*/@at", "time_zone": "Berlin"}, "a name such as Europe/Berlin"),
-        (None, {"time_zone": "UTC"}, "`timestamp` is not given"),
+        (None, {"time_zone": "Berlin"}, "a name such as Europe/Berlin"),
     ],
 )
 def test_a_wrong_declaration_is_refused(settings, options, words):
@@ -84,14 +84,24 @@ def test_a_wrong_declaration_is_refused(settings, options, words):
 
 @pytest.mark.parametrize("is_table", [False, True])
 @pytest.mark.parametrize(
-    ("declared", "stream", "is_warned"),
+    ("declared", "stream", "is_refused"),
     [("shop", None, True), ("*", None, True), ("*", "shop", True), ("shops", "Shop", True), ("shop", "mail", False)],
 )
-def test_declared_timestamps_that_cannot_apply_are_logged_once(caplog, is_table, declared, stream, is_warned):
+def test_a_document_that_the_declared_timestamps_miss_is_refused(is_table, declared, stream, is_refused):
     broker = alarming({"timestamps": {declared: "/*/@at"}})
-    for payload in LATE_REPLY:
-        broker.publish_batch({"payload": [payload], "stream": [stream]} if is_table else in_stream(stream, payload))
-    assert ["Broker(timestamp=XPATH)" in message for message in caplog.messages] == [True] * is_warned
+    payloads = [*LATE_REPLY, "<news/>"]
+    table = {"payload": payloads, "stream": [stream] * 3}
+    letters = broker.publish_batch(table if is_table else in_stream(stream, *payloads)).dead_letters.to_pylist()
+    assert [(each["kind"], "Broker(timestamp=XPATH)" in each["message"]) for each in letters] == [
+        ("timestamp", True)
+    ] * (2 * is_refused)
+
+
+def test_an_undated_document_joins_once_the_declared_stream_has_had_a_document():
+    broker = alarming({"timestamps": {"shop": "/*/@at"}})
+    broker.publish(event("sent", datetime.now(UTC).isoformat()), stream="shop")
+    report = broker.publish("<ack id='1'/>")
+    assert (report.dead_letters, alarms(broker, report)) == ((), [])
 
 
 @pytest.mark.parametrize(
@@ -134,42 +144,13 @@ def test_a_time_zone_applies_to_the_times_that_state_none(caplog, settings, opti
 def test_an_absence_across_daylight_saving(sent, ack, expected, reason):
     broker = alarming(timestamp="/*/@at", time_zone="Europe/Berlin")
     report = broker.publish_many([event("sent", sent), event("ack", ack)])
-    assert alarms(broker, report) == expected
+    absences = [*report, *broker.advance(timedelta(days=9))]
+    assert [(each.key[0], each.uncertainty) for each in absences] == [
+        (key, reason and "unread_input") for key in expected
+    ]
     assert [(letter.kind, reason in letter.message) for letter in report.dead_letters] == [("timestamp", True)] * bool(
         reason
     )
-
-
-def local(hours, form="%Y%m%d%H%M%S"):
-    return f"{datetime.now(UTC) + timedelta(hours=hours):{form}}"
-
-
-@pytest.mark.parametrize(
-    ("times", "time_zone", "is_warned"),
-    [
-        (["20260504090000", "20260504090001-0500"], None, True),
-        (["2026-05-04T09:00:00Z", "2026-05-04T09:00:01"], None, True),
-        ([local(-5), local(-5)], None, True),
-        ([local(2, "%FT%T")], None, True),
-        ([local(-5)], "UTC", False),
-        (["20260504090000", "2026-05-04T09:00:01"], None, False),
-        ([local(0, "%F")], None, False),
-        (["2026-05-03", "2026-05-04T09:00:01Z"], None, False),
-    ],
-)
-def test_an_assumed_utc_is_logged_once_where_it_can_matter(caplog, times, time_zone, is_warned):
-    broker = alarming(timestamp="/*/@at", time_zone=time_zone)
-    for key, time in enumerate(times):
-        broker.publish(event("sent", time, key))
-    assert sum("has no time zone" in message and "Set time_zone" in message for message in caplog.messages) == is_warned
-
-
-@pytest.mark.parametrize(("zone", "is_warned"), [(UTC, True), (None, False)])
-def test_an_assumed_utc_is_logged_at_an_advance_to_a_time_with_a_zone(caplog, zone, is_warned):
-    broker = alarming(timestamp="/*/@at")
-    broker.publish(event("sent", "2026-05-04T09:00:00"))
-    assert len(broker.advance(datetime(2026, 5, 4, 11, tzinfo=zone))) == 1
-    assert ["has no time zone" in message for message in caplog.messages] == [True] * is_warned
 
 
 def test_the_time_of_a_document_that_no_join_reads_gets_no_warning(caplog):
@@ -180,7 +161,7 @@ def test_the_time_of_a_document_that_no_join_reads_gets_no_warning(caplog):
 
 
 @pytest.mark.parametrize(
-    ("xpath", "second_time", "is_warned"),
+    ("xpath", "second_time", "is_refused"),
     [
         ("//@at", "2026-05-04T09:04:00Z", True),
         ("(//@at)[1]", "2026-05-04T09:04:00Z", False),
@@ -189,12 +170,12 @@ def test_the_time_of_a_document_that_no_join_reads_gets_no_warning(caplog):
         ("//@at", "", False),
     ],
 )
-def test_different_times_in_one_document_are_logged_once(caplog, xpath, second_time, is_warned):
+def test_different_times_in_one_document_are_refused(xpath, second_time, is_refused):
     broker = alarming(timestamp=xpath)
-    batch = f"<batch>{event('sent', '2026-05-04T09:00:00Z', 1)}{event('sent', second_time, 2)}</batch>"
-    for _ in range(2):
-        broker.publish(batch)
-    assert [second_time in message and "`record`" in message for message in caplog.messages] == [True] * is_warned
+    report = broker.publish(f"<batch>{event('sent', '2026-05-04T09:00:00Z', 1)}{event('sent', second_time, 2)}</batch>")
+    letters = [(each.kind, second_time in each.message and "`record`" in each.message) for each in report.dead_letters]
+    assert letters == [("timestamp", True)] * is_refused
+    assert alarms(broker, report) == ([] if is_refused else ["1", "2"])
 
 
 @pytest.mark.parametrize(

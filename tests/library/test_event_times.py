@@ -147,7 +147,9 @@ def test_the_command_line_reads_the_same_forms(tmp_path: Path, monkeypatch: pyte
     rows = [("on", "202503091420"), ("off", 1741530030000), ("off", "03/09/2025")]
     Path("d.jsonl").write_text("\n".join(json.dumps({"payload": f"<{n} k='1'/>", "timestamp": at}) for n, at in rows))
     arrival = "9 Mar 25 14:00 CET"
-    result = CliRunner().invoke(main, ["match", "-s", "s.json", "--json", "--arrival", arrival, "d.jsonl"])
+    result = CliRunner().invoke(
+        main, ["match", "-s", "s.json", "--json", "--arrival", arrival, "--time-zone", "UTC", "d.jsonl"]
+    )
     now, refused, soon = json_lines(result.stdout)
     assert (now["subscription_id"], soon["documents"]) == ("now", ["d.jsonl:1", "d.jsonl:2"])
     assert "'03/09/2025' is ambiguous" in refused["error"]["message"]
@@ -219,14 +221,14 @@ def test_a_wrong_time_of_day_is_not_blamed_on_the_zone(text: str) -> None:
         (["202605", "202606"], "a year and a month"),
         (["46146.5", "46147"], "day number"),
         (["1", "2019", "260504"], None),
+        (["260504.0", "260505.0"], None),
         (["20260504", "20260505"], None),
     ],
 )
-def test_seconds_that_look_like_dates_get_one_warning(
-    times: list[str], meaning: str | None, caplog: pytest.LogCaptureFixture
-) -> None:
-    broker = Broker(BrokerSettings(joins={"timestamps": {"s": "/e/@at"}, "lateness": "1 h"}))
+def test_seconds_that_may_be_dates_are_refused(times: list[str], meaning: str | None) -> None:
+    broker = Broker(timestamp="/e/@at")
     broker.register("pair", "/e->a[@k->x] FOLLOWED BY{x = y, 30 d} /e->b[@k->y]", language="xscl")
     reports = [broker.publish(Document(at, f"<e k='1' at='{at}'/>", "s")) for at in times]
-    assert [len(each) for each in reports] == list(range(len(times)))
-    assert [str(meaning) in each for each in caplog.messages] == ([] if meaning is None else [True])
+    assert [len(each) for each in reports] == (list(range(len(times))) if meaning is None else [0, 0])
+    letters = [(letter.kind, str(meaning) in letter.message) for each in reports for letter in each.dead_letters]
+    assert letters == ([] if meaning is None else [("timestamp", True)] * 2)

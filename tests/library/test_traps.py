@@ -35,27 +35,27 @@ def table_at(moment):
 
 
 @pytest.mark.parametrize(
-    "use",
+    "publish",
     [
-        lambda broker: (broker.publish(ORDER), broker.advance(datetime.now())),
-        lambda broker: (broker.publish(ORDER), broker.advance_batch(datetime.now() + timedelta(days=30))),
-        lambda broker: (
-            broker.publish_batch({"payload": [ORDER]}),
-            broker.advance(datetime.now() + timedelta(days=30)),
-        ),
         lambda broker: broker.publish(ORDER, timestamp=datetime.now()),
         lambda broker: broker.publish_many([Document("o1", ORDER, timestamp=datetime.now())]),
         lambda broker: broker.publish_batch(table_at(datetime.now())),
-        lambda broker: (broker.publish(ORDER, timestamp=PAST), broker.advance(datetime.now(UTC))),
-        lambda broker: (broker.publish_batch(table_at(PAST)), broker.publish(ORDER)),
-        lambda broker: (broker.publish_batch(table_at(PAST.replace(tzinfo=UTC))), broker.advance(PAST)),
+        lambda broker: (broker.publish(ORDER), broker.publish_batch(table_at(PAST + timedelta(hours=9))))[1],
     ],
 )
-def test_a_time_without_a_zone_that_meets_the_real_clock_is_logged_once(local_zone, caplog, use):
+def test_a_timestamp_without_a_zone_that_meets_the_real_clock_is_refused(local_zone, caplog, publish):
     broker = alarming()
-    use(broker)
-    use(broker)
-    assert sum("has no time zone" in message for message in caplog.messages) == 1
+    assert [len(publish(broker).dead_letters) for _ in range(2)] == [1, 1]
+    assert ["has no time zone" in each and "Broker(time_zone=" in each for each in caplog.messages] == [True]
+
+
+@pytest.mark.parametrize("advance", [Broker.advance, Broker.advance_batch])
+def test_an_advance_without_a_zone_that_meets_the_real_clock_raises(local_zone, advance):
+    broker = alarming()
+    broker.publish(ORDER)
+    with pytest.raises(ValueError, match="has no time zone"):
+        advance(broker, datetime.now())
+    assert len(broker.advance(datetime.now() + timedelta(days=30))) == 1  # overdue in every zone
 
 
 def test_a_replay_without_zones_and_times_without_joins_get_no_warning(caplog):
@@ -69,7 +69,7 @@ def test_a_replay_without_zones_and_times_without_joins_get_no_warning(caplog):
 
 @pytest.mark.parametrize("is_table", [False, True])
 @pytest.mark.parametrize(("zone", "is_warned"), [("", True), ("Z", False), ("+09:00", False)])
-def test_a_time_without_a_zone_inside_a_document_is_logged(caplog, is_table, zone, is_warned):
+def test_a_time_without_a_zone_inside_a_document_is_refused(caplog, is_table, zone, is_warned):
     broker = Broker(BrokerSettings(joins={"timestamps": {"shop": "/*/@at"}}))
     broker.register("unanswered", ALARM, language="xscl")
     order = f"<order id='1' at='{datetime.now(UTC) - timedelta(hours=5):%FT%T}{zone}'/>"

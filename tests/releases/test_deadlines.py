@@ -82,7 +82,8 @@ def test_a_state_continues_with_queries_that_have_gained_a_comment(release: str,
 @each_scenario
 def test_a_replay_of_all_documents_gives_the_ids_of_the_release(release: str, name: str) -> None:
     settings, before, after = SCENARIOS[name]
-    play(broker := Broker(settings), before)
+    # Without a stored state, local times need their zone beside the times of the advances.
+    play(broker := Broker(settings, time_zone="UTC" if name == "local times" else None), before)
     assert answers(broker, after, release) == EXPECTED[release][name]
 
 

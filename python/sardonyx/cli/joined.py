@@ -11,7 +11,7 @@ import click
 
 from sardonyx.broker import Broker
 from sardonyx.cli.pipe_time import PipeTime
-from sardonyx.errors import TimestampError
+from sardonyx.errors import SettingsError, TimestampError
 from sardonyx.inputs.file_batches import Batch, ListBatch
 from sardonyx.joins.declared_times import ALL_STREAMS, DeclaredTime
 from sardonyx.joins.disorder import Disorder, sample_rows
@@ -41,8 +41,8 @@ TIMESTAMP = click.option(
 TIME_ZONE = click.option(
     "--time-zone",
     metavar="ZONE",
-    help="The zone of the times that --timestamp finds and that state none, such as Europe/Berlin or +02:00.  "
-    "[default: UTC]",
+    help="The zone of the event times and of --until, if they state none, such as Europe/Berlin or +02:00. Joins "
+    "need it to compare such times with times that have a zone.",
 )
 
 
@@ -63,7 +63,7 @@ class Clock:
         self.declared = declared
         self._limits = settings.limits
         core_settings = {**JoinSettings().for_core(), "cost_limit": settings.limits.cost_limit, ALL_STREAMS: declared}
-        self._extractor = Extractor(core_settings, logs=True)
+        self._extractor = Extractor(core_settings)
 
     def stamp(self, documents: Sequence[Document]) -> tuple[list[Document], list[DeadLetter]]:
         """The documents that have a time, each with that time, and dead letters for those whose time is unreadable.
@@ -99,6 +99,10 @@ class _Arrivals(ArrivalClock):
 def _documents(batch: Batch) -> list[Document]:
     items = batch.items if isinstance(batch, ListBatch) else batch.run.documents()
     return [each for each in items if isinstance(each, Document)]
+
+
+def _with_flags(message: str) -> str:
+    return message.replace("et time_zone", "et --time-zone")
 
 
 class Joiner:
@@ -162,7 +166,8 @@ class Joiner:
         if is_piped:
             self._undated_in_pipes += self._arrivals.stamped - stamped
             self._pipe_time.see(len(batch), disorder_us, self._engine.stream_sets(), time.time_ns() // 1000)
-        return replace(joined, dead_letters=(*letters, *joined.dead_letters))
+        letters += (replace(each, message=_with_flags(each.message)) for each in joined.dead_letters)
+        return replace(joined, dead_letters=tuple(letters))
 
     def due(self, *, is_last: bool = False) -> Iterator[Joined]:
         """In portions, all that is due while the last input is a pipe that has no unread document."""
@@ -178,14 +183,18 @@ class Joiner:
             yield from (output.objects(now_us) for output in advance_each(engine, times_us, now_us))
 
     def finish(self, until: datetime | None, now: datetime) -> Iterator[Joined]:
-        """In portions, all that is due up to and including `until`, by default the largest timestamp of each join."""
+        """In portions, all that is due up to and including `until`, by default the largest timestamp of each join.
+
+        Raises `SettingsError` if the zone of `until` or of the documents is missing, and matters.
+        """
         engine = self._engine
         now_us = to_microseconds(now)
+        try:
+            until_us = None if until is None else engine.time_to_advance_us(until)
+        except ValueError as error:
+            raise SettingsError(f"--until: {_with_flags(str(error))}") from error
         engine.report_progress([])
-        last_us = {
-            each.stream_set_id: each.clock_us if until is None else to_microseconds(until)
-            for each in engine.stream_sets()
-        }
+        last_us = {each.stream_set_id: each.clock_us if until_us is None else until_us for each in engine.stream_sets()}
         times_us = {name: time_us + 1 for name, time_us in last_us.items() if time_us is not None}
         yield from (output.objects(now_us) for output in advance_each(engine, times_us, now_us))
 

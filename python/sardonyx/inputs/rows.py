@@ -18,7 +18,8 @@ import pyarrow as pa
 
 from sardonyx.errors import MissingPayloadError, SettingsError
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import DeadLetter, Document, parse_time
+from sardonyx.inputs.given_times import parse_given_time
+from sardonyx.model import DeadLetter, Document
 
 _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 _TABLES = (*_JSON, ".parquet")
@@ -236,7 +237,7 @@ def _document(row: Any, place: str, stream: str | None, advice: str) -> Document
             raise ValueError(f"the payload is not text{advice}")
         own, moment = row.get("document_id"), row.get("timestamp")
         if isinstance(moment, str | int | float):
-            moment = parse_time(str(moment))
+            moment = parse_given_time(str(moment))
         name = RowName(place) if own is None else str(own)
         return Document(name, row["payload"], row.get("stream") or stream, moment)
     except (TypeError, ValueError) as error:

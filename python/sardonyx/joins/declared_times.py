@@ -14,6 +14,7 @@ from sardonyx.system.time_zones import time_zone
 __all__ = [
     "ALL_STREAMS",
     "DeclaredTime",
+    "common_zone",
     "new_state",
     "split_time_zones",
     "streams_with_other_zones",
@@ -35,35 +36,48 @@ class DeclaredTime(NamedTuple):
     ignore_namespaces: bool = False
     time_zone: str | None = None
 
-    @property
-    def zone(self) -> _core.TimeZone | None:
-        """The zone as the core takes it. Raises `SettingsError` for an unknown zone."""
-        return None if self.time_zone is None else time_zone(self.time_zone)
-
 
 def _declared_times(settings: Mapping[str, Any]) -> list[DeclaredTime]:
-    zones = settings.get("time_zone")
-    declared = []
-    for stream, xpath in (settings.get("timestamps") or {}).items():
-        zone = zones.get(stream) if isinstance(zones, Mapping) else zones
-        declared.append(DeclaredTime(stream, xpath, settings.get("namespaces"), time_zone=zone))
+    xpaths = settings.get("timestamps") or {}
+    declared = [DeclaredTime(stream, xpath, settings.get("namespaces")) for stream, xpath in xpaths.items()]
     return [*declared, settings[ALL_STREAMS]] if ALL_STREAMS in settings else declared
+
+
+def _zones(settings: Mapping[str, Any]) -> dict[str | None, str]:
+    """The zone of each stream that has one. The key None stands for all other documents."""
+    given = settings.get("time_zone") or {}
+    zones: dict[str | None, str] = dict(given.items()) if isinstance(given, Mapping) else {None: given}
+    if ALL_STREAMS in settings and settings[ALL_STREAMS].time_zone is not None:
+        zones[None] = settings[ALL_STREAMS].time_zone
+    return zones
+
+
+def common_zone(settings: Mapping[str, Any]) -> str | None:
+    """The zone of a time that belongs to no stream: that of all streams, or else the only one that is set.
+
+    >>> common_zone({"time_zone": {"a": "+02:00"}}), common_zone({"time_zone": {"a": "+02:00", "b": "UTC"}})
+    ('+02:00', None)
+    """
+    zones = _zones(settings)
+    distinct = set(zones.values())
+    return distinct.pop() if len(distinct) == 1 else zones.get(None)
 
 
 def new_state(settings: Mapping[str, Any]) -> _core.JoinState:
     """An empty state for the settings of `JoinSettings.for_core` with the `cost_limit`. Raises `SettingsError`."""
     of_times = ("timestamps", "namespaces", "time_zone", ALL_STREAMS)
     others = {name: value for name, value in settings.items() if name not in of_times}
-    return _core.JoinState(**others, declared_times=_declared_times(settings))
+    zones = [(stream, time_zone(name)) for stream, name in _zones(settings).items()]
+    return _core.JoinState(**others, declared_times=_declared_times(settings), time_zones=zones)
 
 
 def time_zones(settings: Mapping[str, Any]) -> dict[str | None, str]:
     """The zone of each stream whose local times are not in UTC. The key None stands for all other documents."""
-    return {
-        declared.stream: declared.time_zone
-        for declared in _declared_times(settings)
-        if declared.time_zone is not None and declared.time_zone not in ("UTC", "+00:00")
-    }
+    zones = _zones(settings)
+    if declared := _declared_times(settings):
+        default = zones.pop(None, "UTC")
+        zones = {each.stream: default for each in declared} | zones
+    return {stream: zone for stream, zone in zones.items() if zone not in ("UTC", "+00:00")}
 
 
 def streams_with_other_zones(former: Mapping[str | None, str], current: Mapping[str | None, str]) -> list[str | None]:

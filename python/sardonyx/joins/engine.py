@@ -5,12 +5,15 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from datetime import datetime, time
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 
 from sardonyx import _core
+from sardonyx.inputs.given_times import as_text, in_zone, is_local
 from sardonyx.joins.declared_times import (
+    common_zone,
     new_state,
     split_time_zones,
     streams_with_other_zones,
@@ -21,7 +24,7 @@ from sardonyx.joins.output import TIME_WARNINGS, JoinOutput, JoinWarning, Warnin
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
 from sardonyx.joins.reception import Arrived
-from sardonyx.joins.small_times import SmallTimes
+from sardonyx.model import to_microseconds
 
 __all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "core_state", "join_in_step", "warn_of_separate_patterns"]
 
@@ -77,6 +80,8 @@ class StreamSet(NamedTuple):
     """The earliest due time."""
     has_absences: bool
     """Whether any of the joins has `NOT FOLLOWED BY`."""
+    has_only_dates: bool = False
+    """Whether its documents have stated dates, and no time of day."""
     lateness_us: int = 0
 
     def reads(self, stream: str | None) -> bool:
@@ -135,12 +140,13 @@ class JoinEngine:
         self.for_operator: dict[str, str] = {}
         """A subject for each kind of warning about streams. A runner that shows these to its operator removes them."""
         self._state = new_state({**settings, "cost_limit": cost_limit})
-        self._small_times, self._warnings = SmallTimes(), WarningLog()
+        self._warnings = WarningLog()
 
     def new_engine(self) -> JoinEngine:
         """An engine with the same settings and limits, which has no joins and is advanced by a clock."""
         engine = JoinEngine(self._new_index(), self.settings, self._cost_limit, self._new_index)
         engine.use_clock()
+        engine._state.keep_utc_like(self._state)
         return engine
 
     def attach(self, state: RebuiltState[JoinEngine]) -> None:
@@ -172,10 +178,29 @@ class JoinEngine:
             self.rebuilt = [state for state in self.rebuilt if state.is_needed()]
         return self._noted(output)
 
-    def warn_of_assumed_zone(self) -> None:
-        """Before an advance to a time with a zone: warn once if a document's time has counted as UTC."""
-        if self.open_deadlines and (warnings := self._state.warnings_of_assumed_zone()):
-            self._warn([JoinWarning(*warning) for warning in warnings])
+    def time_to_advance_us(self, moment: datetime) -> int:
+        """A time that the user has given for an advance. Raises `ValueError` if a zone is missing, and matters."""
+        if (zone := common_zone(self.settings)) is not None:
+            moment = in_zone(moment, zone)
+        time_us = to_microseconds(moment)
+        has_no_zone = is_local(moment)
+        if has_no_zone and moment.time() == time.min:  # a date needs none
+            return time_us
+        if not self._state.is_ambiguous_advance(self.index, time_us, has_no_zone):
+            return time_us
+        if has_no_zone:
+            raise ValueError(
+                f"the time {as_text(moment)} has no time zone, but joins must compare it with the real clock or with "
+                "times that have one. Give it a zone, or set time_zone"
+            )
+        raise ValueError(
+            f"joins must compare the time {as_text(moment)} with the times of documents that have no time zone. Set "
+            "time_zone to the zone of these documents, or to UTC"
+        )
+
+    def used_streams(self) -> list[str]:
+        """The named streams that have had a document."""
+        return self._state.used_streams()
 
     def use_clock(self, has_clock: bool = True) -> None:
         """Declare whether the runner advances each stream set by a clock.
@@ -193,11 +218,13 @@ class JoinEngine:
         `matched` reports what cannot be parsed, and a document with a null id is not joined.
         """
         given = (*arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, arrived.trees, matching)
-        answers = [self._state.publish(self.index, *given)]
+        answers = [self._state.publish(self.index, *given, time_forms=arrived.time_forms)]
         if (states := _core_states(self.follow_index())) and (count := len(arrived.payloads)):
             readers = [list(range(len(states)))] * count
             documents = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
-            _, found = _core.join_in_step(states, readers, *documents, _UNLIMITED, _UNLIMITED)
+            _, found = _core.join_in_step(
+                states, readers, *documents, _UNLIMITED, _UNLIMITED, time_forms=arrived.time_forms
+            )
             answers += (found[number] for number in range(len(states)))
         return self._joined(answers)
 
@@ -350,7 +377,6 @@ class JoinEngine:
                 self._warn([JoinWarning("time_zone_changed", subject)])
 
     def _noted(self, output: JoinOutput) -> JoinOutput:
-        self._small_times.see(self._state.clock_us)
         if output.warnings:
             self._warn(output.warnings)
         return output
@@ -387,6 +413,8 @@ def join_in_step(
     if further:
         readers = [[*own, *(place for at in own for place in further.get(at, ()))] for own in readers]
     given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
-    count, answers = _core.join_in_step(states, readers, *given, size_limit, follow_up_limit)
+    count, answers = _core.join_in_step(
+        states, readers, *given, size_limit, follow_up_limit, time_forms=arrived.time_forms
+    )
     places = {at: (at, *further.get(at, ())) for at in answers if at < len(engines)}
     return count, {at: engines[at]._joined([answers[place] for place in own]) for at, own in places.items()}

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 
 from sardonyx import _core
+from sardonyx.inputs.given_times import forms_of
 from sardonyx.inputs.parsed import PARSED, parsed, trees_of
 from sardonyx.joins.declared_times import new_state
 from sardonyx.joins.output import JoinWarning, WarningLog
@@ -35,20 +36,20 @@ class Extractor:
     def __init__(self, settings: Mapping[str, Any], *, logs: bool = False) -> None:
         """`settings` are those of `JoinSettings.for_core`, with the `cost_limit`. Raises `SettingsError`.
 
-        With `logs`, it logs the warnings about times and names, for documents that no `JoinEngine` reads again.
+        With `logs`, it logs the warnings about names, for documents that no `JoinEngine` reads again.
         """
         self.compiled = new_state(settings)
         """The settings as the core's buckets take them."""
         self._logs = logs
 
-    def _log(self, answer: Mapping[str, Any]) -> None:
+    def witnesses(self, index: _core.Index, *columns: Any, time_forms: pa.Array | None = None) -> Extracted:
+        """The witnesses of documents, for `JoinEngine.join_witnesses`; the arguments are those of `Arrived`.
+
+        A possible partner whose time is unreadable has an error and a row, which only marks absences.
+        """
+        answer = self.compiled.witnesses(index, *columns, time_forms=time_forms)
         if self._logs and answer["warnings"]:
             WarningLog().add(Counter(JoinWarning(*warning) for warning in answer["warnings"]))
-
-    def witnesses(self, index: _core.Index, *columns: Any) -> Extracted:
-        """The witnesses of documents, for `JoinEngine.join_witnesses`; `columns` are those of `Arrived.columns`."""
-        answer = self.compiled.witnesses(index, *columns)
-        self._log(answer)
         return Extracted(answer["witnesses"], answer["errors"])
 
     def with_witnesses(self, index: _core.Index, documents: Sequence[Document]) -> list[int]:
@@ -60,7 +61,9 @@ class Extractor:
 
     def timestamps(self, documents: Sequence[Document], limits: Limits) -> Extracted:
         """The timestamp of each document: its own, or else the one that the XPath of its stream finds."""
-        return self.column_timestamps(_columns(documents), limits, trees_of([each.payload for each in documents]))
+        trees = trees_of([each.payload for each in documents])
+        forms = forms_of([each.timestamp for each in documents])
+        return self.column_timestamps(_columns(documents), limits, trees, forms)
 
     def stamped(self, documents: Sequence[Document | bytes | str], limits: Limits) -> list[Document | bytes | str]:
         """The documents, each with the timestamp that it states. Those without a readable one stay as they are."""
@@ -74,11 +77,12 @@ class Extractor:
             stamped[position] = replace(named[position], timestamp=from_microseconds(time_us))
         return stamped
 
-    def column_timestamps(self, columns: Sequence[Any], limits: Limits, trees: Any = None) -> Extracted:
+    def column_timestamps(
+        self, columns: Sequence[Any], limits: Limits, trees: Any = None, time_forms: pa.Array | None = None
+    ) -> Extracted:
         """The same for `Arrived.columns`."""
         payloads, ids, times, streams, texts = columns
-        answer = self.compiled.timestamps(limits.for_core(), payloads, ids, times, streams, texts, trees)
-        self._log(answer)
+        answer = self.compiled.timestamps(limits.for_core(), payloads, ids, times, streams, texts, trees, time_forms)
         return Extracted(answer["timestamps"], answer["errors"])
 
 

@@ -87,16 +87,6 @@ _WARNINGS = {
     "uncertain_result": f"published results that are uncertain: %s, such as one of the join %r. {UNCERTAIN_RESULT}",
 }
 TIME_WARNINGS = {
-    "assumed_utc": (
-        "an event time has no time zone, so it counts as UTC: %s. Joins compare it with the real clock or with times "
-        "that have a zone, so if it is local time, they pair and fire too early or too late. Set time_zone "
-        "(--time-zone) to the zone of these times, or to UTC"
-    ),
-    "several_times": (
-        "a document has several event times: %s. Joins take the first time for all events of that document, and never "
-        "pair these events with each other. Make each event a document with `record` (--record), or write (PATH)[1] "
-        "if you mean the first time"
-    ),
     "time_zone_changed": (
         "the time_zone of %s has changed since the state of joins was saved, so new timestamps are shifted against the "
         "saved ones. For the length of that shift, documents may be late, or open deadlines may fire too early. Check "
@@ -111,14 +101,12 @@ class JoinWarning(NamedTuple):
     """Something that the user should know, although the answers follow the rules."""
 
     kind: Literal[
-        "assumed_utc",
         "belated_reply",
         "conflict",
         "hot_key",
         "lagging",
         "nearly_full",
         "same_id",
-        "several_times",
         "tie",
         "time_zone_changed",
         "uncertain_result",

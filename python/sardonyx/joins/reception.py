@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.given_times import TimeForm, forms_of
 from sardonyx.inputs.parsed import trees_of
 from sardonyx.inputs.payloads import arrivals_us, payload_array, single
 from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
@@ -21,6 +22,9 @@ from sardonyx.model import DeadLetter, Document, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
 __all__ = ["Arrived", "Reception", "dated", "document_columns", "is_too_far_ahead", "payloads_of", "unnamed"]
+
+_LOCAL_TIMES = {b"zone": b"none"}
+"""The metadata of a column of timestamps that was given without a zone."""
 
 
 class Arrived(NamedTuple):
@@ -39,6 +43,8 @@ class Arrived(NamedTuple):
     now_us: pa.Array | int
     """The `Document.arrival` of each document, or of all."""
     trees: list[_core.Tree | None] | None = None
+    time_forms: pa.Array | None = None
+    """The `TimeForm` of each timestamp; None if all are instants."""
 
     @property
     def columns(self) -> tuple[pa.Array, pa.Array, pa.Array, pa.Array | None, pa.Array | None]:
@@ -97,6 +103,7 @@ class Reception:
             arrivals,
             arrivals_us([d.arrival for d in documents], now),
             trees_of([d.payload for d in documents]),
+            time_forms=forms_of([d.timestamp for d in documents]),
         )
 
     def _receive_columns(self, documents: DocumentColumns, now_us: int) -> Arrived:
@@ -137,7 +144,16 @@ class Reception:
             None,
             arrivals,
             now_us if own.null_count == len(own) else own.fill_null(now_us),
+            time_forms=time_forms(documents),
         )
+
+
+def time_forms(documents: pa.Table | pa.RecordBatch) -> pa.Array | None:
+    """`Arrived.time_forms` for rows of `document_columns`."""
+    if documents.schema.field("timestamp").metadata != _LOCAL_TIMES:
+        return None
+    is_given = pa.array(documents["timestamp"].is_valid())
+    return pc.if_else(is_given, pa.scalar(TimeForm.LOCAL, pa.uint8()), pa.scalar(TimeForm.INSTANT, pa.uint8()))
 
 
 def is_too_far_ahead(settings: JoinSettings, stream: str | None, ahead_us: int) -> bool:
@@ -207,7 +223,7 @@ def document_columns(documents: Any, *, makes_ids: bool = True) -> pa.Table:
     if makes_ids and ids.null_count:
         rows = pc.cumulative_sum(pa.repeat(1, len(ids))).cast(pa.string())
         ids = pc.coalesce(ids, pc.binary_join_element_wise(uuid.uuid4().hex, rows, "-"))
-    return pa.table(
+    columns = pa.table(
         {
             "payload": payload_array(table["payload"]),
             "document_id": ids,
@@ -216,6 +232,10 @@ def document_columns(documents: Any, *, makes_ids: bool = True) -> pa.Table:
             "arrival": _moments(table, "arrival"),
         }
     )
+    times = columns["timestamp"]
+    if times.null_count < len(times) and table["timestamp"].type.tz is None:
+        return columns.set_column(2, pa.field("timestamp", times.type, metadata=_LOCAL_TIMES), times)
+    return columns
 
 
 def _names(table: pa.Table, name: str) -> pa.Array | pa.ChunkedArray:

@@ -17,10 +17,11 @@ use crate::index::{Index, View};
 use crate::joins_explained::tables;
 use crate::matches::ErrorTable;
 use crate::settings::AllLimits;
+use crate::time_zones::TimeZone;
 use crate::trees::{self, Trees};
 use arrow_array::builder::LargeBinaryBuilder;
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Int64Type, UInt32Type};
+use arrow_array::types::{Int64Type, UInt8Type, UInt32Type};
 use arrow_array::{Array, ArrayRef, Int64Array, LargeBinaryArray, RecordBatch, StringArray, UInt32Array};
 use arrow_pyarrow::ToPyArrow;
 use arrow_schema::{ArrowError, DataType};
@@ -39,6 +40,7 @@ use sardonyx_join::engine::session::{BatchOptions, ExtractionError, InputDocumen
 use sardonyx_join::plan::budget::ExceededLimit;
 use sardonyx_join::state::results::failure::FailureReason;
 use sardonyx_join::state::settings::Settings;
+use sardonyx_join::time::forms::TimeForm;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +50,7 @@ impl From<&Refusal> for Fields {
         let kind = match refusal {
             Refusal::Late { .. } => "late_document",
             Refusal::Ahead { .. } => "future_timestamp",
-            Refusal::OutOfRange(_) => "timestamp",
+            Refusal::OutOfRange(_) | Refusal::Ambiguous { .. } => "timestamp",
             Refusal::Full(_) => "state_limit",
         };
         Fields::new(kind, refusal.to_string())
@@ -62,6 +64,7 @@ impl From<&FailureReason> for Fields {
             FailureReason::UnreadableInBlock(_) | FailureReason::UnreadableInWhere { .. } => {
                 Fields::new("dynamic_error", reason.to_string())
             }
+            FailureReason::DateBesideTime => Fields::new("timestamp", reason.to_string()),
             FailureReason::Excess(ExceededLimit::State(_))
             | FailureReason::Undecided(ExceededLimit::State(_))
             | FailureReason::Incomplete(ExceededLimit::State(_)) => Fields::new("state_limit", reason.to_string()),
@@ -87,6 +90,8 @@ struct Columns {
     ids: Vec<StringArray>,
     streams: Option<Vec<StringArray>>,
     times: Vec<Int64Array>,
+    /// How the times were written; empty if all are instants.
+    forms: Vec<TimeForm>,
     /// When they arrived; none where nobody asks.
     arrivals: Option<Arrivals>,
     /// What `current-dateTime()` is in the results that they complete.
@@ -121,6 +126,7 @@ impl Columns {
             ids: text(ids, "ids")?,
             streams,
             times,
+            forms: Vec::new(),
             arrivals: None,
             now: None,
             trees: None,
@@ -139,6 +145,19 @@ impl Columns {
             return Err(PyValueError::new_err(message));
         }
         Ok(columns)
+    }
+
+    /// Adds the `TimeForm` of each timestamp, from a `uint8` column.
+    fn with_forms(mut self, forms: Option<Chunks>) -> PyResult<Columns> {
+        for chunk in forms.iter().flat_map(|forms| &forms.0) {
+            let numbers = chunk
+                .as_primitive_opt::<UInt8Type>()
+                .ok_or_else(|| PyTypeError::new_err("time_forms must be uint8"))?;
+            for number in numbers.values() {
+                self.forms.push(TimeForm::numbered(*number).map_err(|error| PyValueError::new_err(error.to_string()))?);
+            }
+        }
+        Ok(self)
     }
 
     /// The streams: one for each document, or none.
@@ -165,7 +184,8 @@ impl Columns {
         let given = (0..).zip(rows).zip(ids.zip(times)).map(|((number, row), (id, time))| {
             let Row::Present(input) = *row else { return None };
             let arrival = arrivals.get(number as usize).copied().flatten().unwrap_or(i64::MAX);
-            Some(InputDocument { number, input, id: id.or(default_id)?, time, arrival })
+            let form = self.forms.get(number as usize).copied().unwrap_or(TimeForm::Instant);
+            Some(InputDocument { number, input, id: id.or(default_id)?, time, form, arrival })
         });
         Ok(given.collect())
     }
@@ -188,7 +208,7 @@ impl Columns {
 impl JoinState {
     #[new]
     #[pyo3(signature = (*, lateness_us, ahead_us, state_bytes, memory_bytes, results, cost_limit, grace_us=0,
-                        ahead_us_by_stream=None, declared_times=Vec::new()))]
+                        ahead_us_by_stream=None, declared_times=Vec::new(), time_zones=Vec::new()))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn new(
         py: Python<'_>,
@@ -201,7 +221,9 @@ impl JoinState {
         grace_us: i64,
         ahead_us_by_stream: Option<BTreeMap<String, i64>>,
         declared_times: Vec<DeclaredTime<'_>>,
+        time_zones: Vec<(Option<String>, TimeZone)>,
     ) -> PyResult<JoinState> {
+        let paths = timestamp_paths(py, declared_times, time_zones)?;
         let ahead_us_by_stream = ahead_us_by_stream.unwrap_or_default();
         let settings = Settings {
             lateness_us,
@@ -209,18 +231,19 @@ impl JoinState {
             has_clock: false,
             ahead_us,
             ahead_us_by_stream,
+            zones_digest: paths.zones_digest(),
             state_bytes,
             cache_bytes: memory_bytes,
             results,
             cost_limit,
         };
-        Ok(JoinState { session: Session::new(settings, timestamp_paths(py, declared_times)?) })
+        Ok(JoinState { session: Session::new(settings, paths) })
     }
 
     /// Publishes documents; each is a batch of its own unless they are published `together`. With `matching`,
     /// filters and transformations are asked in the same parse.
     #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, together=false, threads=1,
-                        arrivals_us=None, now_us=None, trees=None, matching=None))]
+                        arrivals_us=None, now_us=None, trees=None, matching=None, time_forms=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn publish<'py>(
         &self,
@@ -237,8 +260,9 @@ impl JoinState {
         now_us: Option<Arrivals>,
         trees: Option<Trees>,
         matching: Option<Matching>,
+        time_forms: Option<Chunks>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
+        let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
         let columns = Columns { arrivals: arrivals_us, now: now_us, trees, ..columns };
         let how =
             BatchOptions { together, output: OutputOptions { counts_only: false, output_bytes: index.output_bytes() } };
@@ -292,7 +316,7 @@ impl JoinState {
     }
 
     /// Stage 1 alone: takes documents apart, and keeps nothing.
-    #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, threads=1))]
+    #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, threads=1, time_forms=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn witnesses<'py>(
         &self,
@@ -304,8 +328,9 @@ impl JoinState {
         streams: Option<Chunks>,
         texts: Option<Chunks>,
         threads: usize,
+        time_forms: Option<Chunks>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
+        let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
         let (tables, warnings) = self.taken_apart(py, index, &columns, threads, false, |messages, errors| {
             let warnings = self.session.warnings_about(&index.subscriptions().joins().snapshot(), &messages);
             Ok(([witness_table(&messages).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?], warnings))
@@ -388,10 +413,19 @@ impl JoinState {
         py.detach(|| self.session.use_clock(has_clock));
     }
 
-    /// The warning that a document's time has counted as UTC, unless it has been given.
-    fn warnings_of_assumed_zone(&self) -> Vec<(&'static str, String)> {
-        let warning = self.session.warning_of_assumed_zone();
-        named_warnings(warning.as_slice()).into_iter().map(|(kind, subject)| (kind, subject.to_string())).collect()
+    /// Whether the zone of local times decides which deadlines an advance to a time fires.
+    fn is_ambiguous_advance(&self, py: Python<'_>, index: &Index, time_us: i64, is_local: bool) -> PyResult<bool> {
+        work(py, || Ok(self.session.is_ambiguous_advance(index.subscriptions().joins(), time_us, is_local)))
+    }
+
+    /// Lets the stream sets that keep UTC in another state do so here.
+    fn keep_utc_like(&self, py: Python<'_>, other: &JoinState) {
+        py.detach(|| self.session.keep_utc_like(&other.session));
+    }
+
+    /// The named streams that have had a document.
+    fn used_streams(&self, py: Python<'_>) -> Vec<String> {
+        py.detach(|| self.session.used_streams())
     }
 
     /// The time of each stream set.
@@ -399,12 +433,14 @@ impl JoinState {
         let all = work(py, || Ok(self.session.stream_sets(index.subscriptions().joins())))?;
         Ok(all
             .into_iter()
-            .map(|set| (set.id, set.streams, set.clock, set.watermark, set.next_deadline, set.has_absences))
+            .map(|set| {
+                (set.id, set.streams, set.clock, set.watermark, set.next_deadline, set.has_absences, set.has_only_dates)
+            })
             .collect())
     }
 
     /// The timestamps of documents, and why some have none. Nothing is kept.
-    #[pyo3(signature = (limits, payloads, ids, timestamps_us, streams=None, texts=None, trees=None))]
+    #[pyo3(signature = (limits, payloads, ids, timestamps_us, streams=None, texts=None, trees=None, time_forms=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn timestamps<'py>(
         &self,
@@ -416,21 +452,21 @@ impl JoinState {
         streams: Option<Chunks>,
         texts: Option<Chunks>,
         trees: Option<Trees>,
+        time_forms: Option<Chunks>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let limits = AllLimits::read(Some(limits))?.document;
-        let columns = Columns { trees, ..Columns::new(payloads, ids, timestamps_us, streams, texts)? };
-        let (tables, warnings) = work(py, || {
+        let columns =
+            Columns { trees, ..Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)? };
+        let tables = work(py, || {
             let mut errors = ErrorTable::default();
-            let (dated, unreadable, warnings) = self.session.timestamps(&limits, &columns.given(&mut errors)?);
+            let (dated, unreadable) = self.session.timestamps(&limits, &columns.given(&mut errors)?);
             add_unreadable(unreadable, &mut errors);
             let numbers: ArrayRef = Arc::new(dated.iter().map(|(number, _)| *number).collect::<UInt32Array>());
             let times: ArrayRef = Arc::new(dated.iter().map(|(_, time)| *time).collect::<Int64Array>());
             let table = RecordBatch::try_from_iter([("document", numbers), ("timestamp_us", times)]);
-            Ok(([table.map_err(arrow_error)?, errors.finish().map_err(arrow_error)?], warnings))
+            Ok([table.map_err(arrow_error)?, errors.finish().map_err(arrow_error)?])
         })?;
-        let dict = table_dict(py, ["timestamps", "errors"], tables)?;
-        dict.set_item("warnings", named_warnings(&warnings))?;
-        Ok(dict)
+        table_dict(py, ["timestamps", "errors"], tables)
     }
 
     /// Begins and ends the pauses of absences, and moves their frontiers; returns whether that is a change.

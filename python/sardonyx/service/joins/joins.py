@@ -280,7 +280,6 @@ class Joins:
             while engine.for_operator:
                 kind, subject = engine.for_operator.popitem()
                 text = _CONFLICT if kind == "conflict" else TIME_WARNINGS[kind] % subject
-                text = text.replace("time_zone (--time-zone)", "broker.joins.time_zone").replace(" (--record)", "")
                 self._notices.conditions.about().event("stream-warning", text, cause=kind, logs=False)
         self._unreported.update(self._deadlines.take_warnings())
         for warning in sorted(self._unreported):

@@ -98,7 +98,7 @@ def heading(key: Key, labels: Mapping[Key, str], *, ended: Condition | None = No
 
     >>> heading(Key("@acme:https://example.org/rss", "news", "source-failing", ""), {})
     'The source https://example.org/rss fails'
-    >>> heading(Key("", "", "stream-warning", "assumed_utc"), {})
+    >>> heading(Key("", "", "stream-warning", "time_zone_changed"), {})
     'A stream has a warning'
     """
     kind = KINDS[key.kind]

@@ -45,8 +45,8 @@ MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
 
 _MATCHES, _WITNESSES = arrow_type(MATCHES), arrow_type(WITNESSES)
 _ARGUMENTS = ("payload", "document_id", "stream")
-_NO_WITNESS_BYTES = 8
-"""The encoded witnesses of a document that has none are only its digest."""
+_NO_WITNESS_BYTES = 9
+"""The encoded witnesses of a document that has none are only its digest and the form of its time."""
 _NO_TIME = (
     "the document has no timestamp, and files and tables have no time of arrival, so it joins nothing. Fill the column "
     "that timestamp (source.timestamp) names, or give an XPath for the document's stream in JoinSettings.timestamps"

@@ -17,6 +17,7 @@ use super::plan::PartitionPlan;
 use super::record;
 use super::retention::Retention;
 use super::route::{CLOCK, COPIED, HOME, ParcelEntry, REFUSED, REPEATS, UNDATED};
+use super::screening::{ambiguity_of, flush_dates, load_dates, screen_clocks};
 use super::segment::{SegmentWriter, SharedBytes};
 use super::shard::Shard;
 use super::{Map, Set};
@@ -88,6 +89,8 @@ pub struct Bucket {
     last_joined: (Vec<u8>, u64),
     /// The encoded identity of the last document that was not late, and the digest of its first copy.
     first_copy: (Vec<u8>, u64),
+    /// The records of the dates that earlier batches have stored.
+    loaded_dates: Set<Vec<u8>>,
     arrival: i64,
     output: OutputOptions,
     summary: BatchSummary,
@@ -125,13 +128,24 @@ impl Bucket {
         let (mut reader, mut pending, mut clocks) = (Reader::new(bytes), Vec::new(), Vec::new());
         while !reader.is_empty() {
             let offset = bytes.len() - reader.remaining();
-            let ParcelEntry { document: (time, stream, _), flags, .. } = ParcelEntry::read(&mut reader)?;
-            if flags & CLOCK == 0 {
-                pending.push((time, offset));
-            } else if !refuses_undated || flags & UNDATED == 0 {
-                clocks.push((engine.state.effective_times(time, arrival).1, stream));
+            let entry = ParcelEntry::read(&mut reader)?;
+            if entry.flags & CLOCK == 0 {
+                pending.push((entry.document.0, offset));
+            } else if !refuses_undated || entry.flags & UNDATED == 0 {
+                clocks.push(entry);
             }
         }
+        screen_clocks(plan.population(), &mut engine.state, &mut clocks);
+        // Refused documents come first, so that they mark every deadline of the batch.
+        for (time, offset) in &mut pending {
+            let entry = ParcelEntry::read(&mut Reader::new(&bytes[*offset..]))?;
+            if entry.form.is_refused() || ambiguity_of(plan.population(), &engine.state, &entry).is_some() {
+                *time = i64::MIN;
+            }
+        }
+        let loaded_dates = load_dates(&mut engine.state);
+        let clock_of = |entry: &ParcelEntry<'_>| engine.state.effective_times(entry.document.0, arrival).1;
+        let clocks: Vec<_> = clocks.iter().map(|entry| (clock_of(entry), entry.document.1)).collect();
         for (clock, stream) in &clocks {
             let slot = engine.state.watermarks.register_stream(*stream);
             engine.state.watermarks.record_beginning(slot, *clock, plan.version);
@@ -164,6 +178,7 @@ impl Bucket {
             refuses_undated,
             last_joined,
             first_copy,
+            loaded_dates,
             arrival,
             output,
             summary,
@@ -312,7 +327,7 @@ impl Bucket {
         let mut outcome = self.join(&entry, chunk)?;
         self.drop_repeated_results(&mut outcome);
         let expires = self.is_table && self.pending.len().is_multiple_of(EXPIRY_DOCUMENTS);
-        if let Some(largest) = self.summary.clock.filter(|_| expires) {
+        if let Some(largest) = self.summary.clock.filter(|_| expires && time > i64::MIN) {
             self.engine.state.watermarks.observe_everywhere(time.min(largest).min(self.arrival - 1));
             self.engine.state.watermarks.choose_targets();
             self.steps.push_front(BucketStep::Expire);
@@ -397,6 +412,16 @@ impl Bucket {
             chunk.undated.extend(reports.then_some(number));
             return Ok(outcome);
         }
+        let ambiguity = ambiguity_of(self.plan.population(), &self.engine.state, entry);
+        if entry.form.is_refused() || ambiguity.is_some() {
+            let population = self.plan.population_of(self.is_serial);
+            let (witnesses, _) = decode_witnesses(population, entry.witnesses)?;
+            let time = entry.document.0;
+            self.engine.state.record_untimed(population, &witnesses.tuples, (entry.form, time), self.arrival);
+            let refusal = ambiguity.filter(|_| reports).map(|ambiguity| Refusal::Ambiguous { time, ambiguity });
+            outcome.refused.extend(refusal.map(|refusal| RefusedDocument::new(number, refusal)));
+            return Ok(outcome);
+        }
         self.summary.documents += u64::from(reports);
         let (plan, slot) = (self.plan.clone(), self.engine.state.watermarks.register_stream(stream));
         let population = plan.population_of(self.is_serial);
@@ -416,6 +441,7 @@ impl Bucket {
             lateness,
             witnesses: Vec::new(),
             doubts: Vec::new(),
+            form: entry.form,
         };
         if arrived.lateness.as_ref().is_some_and(|late| late.is_for_all) {
             if population.has_deadlines() && entry.flags & REFUSED == 0 {
@@ -497,7 +523,7 @@ impl Bucket {
     /// Writes the new segment, and returns the summary.
     pub fn finish(self) -> BatchSummary {
         let done: Vec<(StreamSetId, i64)> = self.fired_until().map(|(set, until)| (set, until.done)).collect();
-        let Bucket { mut engine, mut summary, final_watermarks: after, is_table, is_serial, .. } = self;
+        let Bucket { mut engine, mut summary, final_watermarks: after, is_table, is_serial, loaded_dates, .. } = self;
         done.iter().for_each(|(set, watermark)| engine.absence_operator().expire_idle_watches(*set, *watermark));
         let mut shard = take_shard(&mut engine.state.partition);
         let mut next: Map<StreamSetId, i64> = Map::default();
@@ -513,6 +539,7 @@ impl Bucket {
                 fired.rung = shard.alarms.rung;
                 fired.sets.iter_mut().for_each(|(set, until)| until.rung = shard.alarms.rung_of(*set));
             }
+            flush_dates(&engine.state, &loaded_dates, &mut builder);
             shard.flush(&engine.state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
             summary.segment = builder.finish();
         }

@@ -29,6 +29,7 @@ mod reported_absences;
 mod retention;
 mod route;
 pub(crate) mod saved_plan;
+mod screening;
 pub(crate) mod segment;
 mod sets;
 mod shard;

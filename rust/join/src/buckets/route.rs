@@ -9,14 +9,17 @@ use super::keys::doubt_key;
 use super::plan::PartitionPlan;
 use super::record::{IdentityRef, read_identity, write_identity};
 use crate::engine::outcome::Refusal;
-use crate::engine::publish::{ExtractedDocument, check_timestamp};
+use crate::engine::publish::ExtractedDocument;
 use crate::engine::saved::witnesses::write_witnesses;
+use crate::engine::screening::check_timestamp;
 use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Witness, Witnesses};
 use crate::plan::parts::SourceId;
 use crate::state::StateFull;
 use crate::state::admission::sources_of;
+use crate::state::screening::{StreamSetIds, sets_reading};
 use crate::state::settings::Settings;
+use crate::time::forms::TimeForm;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -30,7 +33,8 @@ pub(super) const HOME: u8 = 2;
 pub(super) const COPIED: u8 = 4;
 /// Several buckets may find the same result from different tuples.
 pub(super) const REPEATS: u8 = 8;
-/// Not a document, only a timestamp for the watermarks: every bucket gets the smallest and the largest of each stream.
+/// Not a document, only a timestamp for the watermarks: every bucket gets the smallest and the largest of each stream,
+/// for each form of time and each choice of stream sets that read its documents.
 pub(super) const CLOCK: u8 = 16;
 /// The document was refused for its size, and has only the roots of its tuples. Any bucket may lack it as a partner.
 pub(super) const REFUSED: u8 = 32;
@@ -50,17 +54,33 @@ pub(super) struct ParcelEntry<'p> {
     /// A hash of the document itself.
     pub(super) digest: u64,
     /// The sources of all the document's witnesses as little-endian numbers, so that all buckets agree on its lateness.
+    /// A clock has stream sets instead.
     sources: &'p [u8],
     pub(super) flags: u8,
+    pub(super) form: TimeForm,
 }
 
 impl<'p> ParcelEntry<'p> {
     fn without_content(document: IdentityRef<'p>, flags: u8) -> ParcelEntry<'p> {
-        ParcelEntry { document, content: 0, route: 0, witnesses: &[], digest: 0, sources: &[], flags }
+        ParcelEntry {
+            document,
+            content: 0,
+            route: 0,
+            witnesses: &[],
+            digest: 0,
+            sources: &[],
+            flags,
+            form: TimeForm::Instant,
+        }
     }
 
     pub(super) fn sources(&self) -> impl Iterator<Item = SourceId> {
         self.sources.as_chunks().0.iter().copied().map(u32::from_le_bytes)
+    }
+
+    /// The stream sets that read the documents of a clock.
+    pub(super) fn stream_sets(&self) -> StreamSetIds {
+        self.sources.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -70,13 +90,15 @@ impl<'p> ParcelEntry<'p> {
         writer.block(self.witnesses);
         writer.write_u64(self.digest);
         writer.block(self.sources);
-        writer.bytes.push(self.flags);
+        writer.bytes.extend([self.flags, self.form as u8]);
     }
 
     pub(super) fn read(reader: &mut Reader<'p>) -> Read<ParcelEntry<'p>> {
         let (document, content, route) = (read_identity(reader)?, reader.read_u64()?, reader.read_u64()?);
         let (witnesses, digest, sources) = (reader.block()?, reader.read_u64()?, reader.block()?);
-        Ok(ParcelEntry { document, content, route, witnesses, digest, sources, flags: reader.take(1)?[0] })
+        let flags = reader.take(1)?[0];
+        let form = TimeForm::numbered(reader.take(1)?[0])?;
+        Ok(ParcelEntry { document, content, route, witnesses, digest, sources, flags, form })
     }
 }
 
@@ -117,17 +139,21 @@ pub fn route<'m>(
     let (mut refused, mut targets, mut scratch) = (Vec::new(), Vec::new(), Writer::default());
     let (mut spans, undated) = (Vec::new(), UNDATED * u8::from(undated));
     // A timestamp that equals the arrival gets a separate clock, because `effective_times` may still move it.
-    let (mut extremes, mut sources) = (BTreeMap::<(Option<&str>, bool), (i64, i64)>::new(), Writer::default());
+    let (mut extremes, mut sources) =
+        (BTreeMap::<(Option<&str>, bool, TimeForm, StreamSetIds), (i64, i64)>::new(), Writer::default());
     let (mut total, mut largest) = (0, 0);
     for extracted in documents {
-        let extracted = extracted?;
-        if let Some(refusal) = check_timestamp(settings, &extracted) {
-            refused.push((extracted.number, refusal));
+        let mut extracted = extracted?;
+        refused.extend(check_timestamp(settings, &mut extracted).map(|refusal| (extracted.number, refusal)));
+        let ExtractedDocument { number, stream, id, time, arrival, digest, witnesses, .. } = extracted;
+        let form = witnesses.form;
+        if !form.is_refused() {
+            let sets = sets_reading(plan.population(), sources_of(plan.population(), &witnesses));
+            let (earliest, latest) = extremes.entry((stream, time == arrival, form, sets)).or_insert((time, time));
+            (*earliest, *latest) = (time.min(*earliest), time.max(*latest));
+        } else if witnesses.tuples.is_empty() || !plan.population().has_deadlines() {
             continue;
         }
-        let ExtractedDocument { number, stream, id, time, arrival, digest, witnesses, .. } = extracted;
-        let (earliest, latest) = extremes.entry((stream, time == arrival)).or_insert((time, time));
-        (*earliest, *latest) = (time.min(*earliest), time.max(*latest));
         sources.bytes.clear();
         sources_of(plan.population(), &witnesses).for_each(|source| sources.bytes.extend(source.to_le_bytes()));
         let (document, sources) = ((time, stream, id), &sources.bytes[..]);
@@ -168,7 +194,7 @@ pub fn route<'m>(
             let flags = [(HOME, bucket == home), (COPIED, is_copied), (REPEATS, repeats)];
             let flags = undated + flags.into_iter().map(|(flag, is_set)| flag * u8::from(is_set)).sum::<u8>();
             let entry =
-                ParcelEntry { document, content, route, witnesses: &scratch.bytes[span], digest, sources, flags };
+                ParcelEntry { document, content, route, witnesses: &scratch.bytes[span], digest, sources, flags, form };
             entry.write(&mut parcels[bucket as usize]);
             total += entry.witnesses.len() + id.len();
             largest = largest.max(parcels[bucket as usize].bytes.len());
@@ -177,11 +203,14 @@ pub fn route<'m>(
             break;
         }
     }
-    let clocks = extremes.into_iter().flat_map(|((stream, is_arrival), (earliest, latest))| {
+    let clocks = extremes.into_iter().flat_map(|((stream, is_arrival, form, sets), (earliest, latest))| {
+        let sources = &Vec::from_iter(sets.into_iter().flat_map(u64::to_le_bytes));
         [("earliest", earliest, -earliest), ("latest", latest, latest)].map(|(end, time, rank)| {
             let (mut entry, mut key) = (Writer::default(), Writer::default());
-            ParcelEntry::without_content((time, stream, ""), CLOCK | undated).write(&mut entry);
-            ParcelEntry::without_content((is_arrival.into(), stream, end), undated).write(&mut key);
+            ParcelEntry { sources, form, ..ParcelEntry::without_content((time, stream, ""), CLOCK | undated) }
+                .write(&mut entry);
+            ParcelEntry { sources, form, ..ParcelEntry::without_content((is_arrival.into(), stream, end), undated) }
+                .write(&mut key);
             StreamClock { key: key.bytes, rank, entry: entry.bytes }
         })
     });

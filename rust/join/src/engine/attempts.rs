@@ -33,6 +33,7 @@ use crate::state::settings::Settings;
 use crate::state::uncertainty::inherited::document_carrier;
 use crate::state::uncertainty::missed::KeyDigests;
 use crate::state::uncertainty::ties::Obstacle;
+use crate::time::forms::TimeForm;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use sardonyx_document::parse_str;
@@ -299,6 +300,7 @@ impl Attempt<'_> {
             ),
             witnesses,
             doubts,
+            form: TimeForm::Unrecorded,
         };
         if let Some(watermark) = arrived.lateness.as_ref().map(|late| late.watermark)
             && self.engine.absences.waiting.frontiers.is_used
@@ -371,6 +373,7 @@ impl Attempt<'_> {
                 }
             }
         };
+        self.outcome.failures.extend(self.engine.state.check_dates(population, arrived, self.number));
         if !arrived.doubts.is_empty() {
             let since = if let Admission::Fresh { since } = admission { since } else { 0 };
             self.outcome.failures.extend(self.engine.state.record_doubts(population, arrived, since, self.number));

@@ -63,6 +63,11 @@ impl Engine {
         if !self.state.missed.is_empty() && population.late_readers.is_empty() {
             self.state.missed.retain(|_| false);
         }
+        if !self.state.dates.is_empty()
+            && let Some(watermark) = self.state.watermarks.lowest()
+        {
+            self.state.dates.expire(watermark);
+        }
         let has_losses = !self.state.possible_losses.is_empty() || !self.state.lost_measures.is_empty();
         if has_losses
             && !moved.sets.is_empty()

@@ -18,6 +18,7 @@ mod quiet;
 mod remarks;
 mod render;
 pub mod saved;
+pub(crate) mod screening;
 pub mod session;
 mod stored_quiet;
 

@@ -5,6 +5,7 @@ use crate::state::admission::Lateness;
 use crate::state::results::failure::Failure;
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::Uncertainty;
+use crate::time::forms::Ambiguity;
 use crate::time::{format_duration, format_timestamp};
 use std::sync::Arc;
 
@@ -73,10 +74,6 @@ pub enum Warning {
     UncertainResult(Arc<str>),
     /// From the document with this id on, the state is too full to keep the replies that mark absences as ties.
     NearlyFull(Arc<str>),
-    /// A time without a zone has counted as UTC where that can matter. The text has the path and the time.
-    AssumedUtc(Arc<str>),
-    /// The path of the time has selected different times in one document. The text has the path and two times.
-    SeveralTimes(Arc<str>),
     /// The `sx:mentions` of the subscription with this id has read a name that only a whole text can equal.
     UnfindableName(Arc<str>),
 }
@@ -98,6 +95,8 @@ pub enum Refusal {
     Ahead { time: i64, arrival: i64, limit_us: i64 },
     #[error("the timestamp {} is not of the years 1 to 9999: the document joins nothing", format_timestamp(*.0))]
     OutOfRange(i64),
+    #[error("{}", ambiguity.message(*time))]
+    Ambiguous { time: i64, ambiguity: Ambiguity },
     #[error(transparent)]
     Full(#[from] StateFull),
 }

@@ -7,12 +7,11 @@ use super::Engine;
 use super::attempts::{Trigger, process_document};
 use super::catch_up::catch_up_if_half_full;
 use super::firing::{FiringScope, TimerRun, fire_timers_into};
-use super::outcome::{Outcome, Refusal, RefusedDocument, Warning};
+use super::outcome::{Outcome, Warning};
+use super::screening::screen;
 use crate::extract::witnesses::Witnesses;
 use crate::plan::population::Population;
 use crate::state::admission::{ArrivedDocument, sources_of};
-use crate::state::settings::Settings;
-use crate::time::MOMENTS;
 use crate::time::timestamps::effective_times;
 
 /// A document after extraction, which is all that the engine sees of it.
@@ -57,6 +56,7 @@ pub(crate) fn publish(
     if let Some(arrival) = batch.iter().map(|document| document.arrival).max() {
         engine.state.watermarks.clamp_to_present(arrival, engine.state.settings.ahead_us);
     }
+    let batch = screen(population, &mut engine.state, batch, outcome);
     // Sorting makes the answer independent of the order within the batch.
     batch.sort_by(|a, b| (a.time, a.stream, a.id).cmp(&(b.time, b.stream, b.id)));
     // The largest clock, with the `number` and `now` of its document.
@@ -64,10 +64,6 @@ pub(crate) fn publish(
     // Undated documents are stamped with the clock from before the batch, so that they do not depend on each other.
     let (before, mut batch) = (engine.state.watermarks.clock(), batch.iter_mut().peekable());
     while let Some(document) = batch.next() {
-        if let Some(refusal) = check_timestamp(&engine.state.settings, document) {
-            outcome.refused.push(RefusedDocument::new(document.number, refusal));
-            continue;
-        }
         let ExtractedDocument { number, stream, id, time, arrival, now, version, digest, .. } = *document;
         let ((time, clock), slot) =
             (effective_times(before, time, arrival), engine.state.watermarks.register_stream(stream));
@@ -90,10 +86,11 @@ pub(crate) fn publish(
         if lateness.is_none() && engine.state.lags(population, time, sources_of(population, &document.witnesses)) {
             outcome.warnings.push(Warning::Lagging(id.into()));
         }
-        let Witnesses { tuples, unsearched, doubts, cost, .. } = std::mem::take(&mut document.witnesses);
+        let Witnesses { tuples, unsearched, doubts, cost, form, .. } = std::mem::take(&mut document.witnesses);
         engine.state.add_work(cost);
         let (stream, id) = (stream.map(|name| engine.state.watermarks.shared_name(slot, name)), id.into());
-        let arrived = ArrivedDocument { stream, id, time, version, digest, slot, lateness, witnesses: tuples, doubts };
+        let arrived =
+            ArrivedDocument { stream, id, time, version, digest, slot, lateness, witnesses: tuples, doubts, form };
         let next = batch.peek().map(|next| next.time);
         if population.has_deadlines() {
             engine.state.watermarks.record_beginning(slot, clock, version);
@@ -136,16 +133,4 @@ fn move_time(
     let run = TimerRun { scope: FiringScope::Targets { shared_limit }, number, now, limit: usize::MAX, output };
     fire_timers_into(population, engine, &run, outcome);
     engine.move_watermarks(population);
-}
-
-/// Refuses a timestamp that is out of range or too far in the future. Derived documents need no check, since their
-/// timestamps come from accepted documents.
-pub(crate) fn check_timestamp(settings: &Settings, document: &ExtractedDocument<'_>) -> Option<Refusal> {
-    let ExtractedDocument { time, arrival, .. } = *document;
-    if !MOMENTS.contains(&time) {
-        return Some(Refusal::OutOfRange(time));
-    }
-    let stream_limit = document.stream.and_then(|stream| settings.ahead_us_by_stream.get(stream));
-    let limit_us = stream_limit.copied().unwrap_or(settings.ahead_us);
-    (time.saturating_sub(arrival) > limit_us).then_some(Refusal::Ahead { time, arrival, limit_us })
 }

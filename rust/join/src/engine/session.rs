@@ -8,9 +8,9 @@ use super::firing::{FiringScope, TimerRun, fire_timers};
 use super::outcome::{Outcome, Warning};
 use super::prefetch::{PREFETCH_DOCUMENTS, prefetch_documents};
 use super::publish::{ExtractedDocument, OutputOptions, publish};
-use super::remarks::{ReadDocument, RemarkLog};
+use super::remarks::RemarkLog;
 use super::saved::state::save;
-use crate::extract::witnesses::{PublishedDocument, Remarks, RootTexts, Witnesses, Zone, extract_witnesses};
+use crate::extract::witnesses::{PublishedDocument, RootTexts, Witnesses, extract_witnesses};
 use crate::plan::population::{Population, Worker};
 use crate::plan::registration::registry::Joins;
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -18,9 +18,11 @@ use crate::state::State;
 use crate::state::results::query_result::PendingResult;
 use crate::state::settings::Settings;
 use crate::time::TimestampPaths;
+use crate::time::event_times::EventTime;
+use crate::time::forms::TimeForm;
 use crate::time::holds::Progress;
 use crate::time::pauses::{Outages, Pauses};
-use crate::time::timestamp_paths::StatedTime;
+use sardonyx_document::timestamps::TimeZone;
 use sardonyx_document::{Content, Document, DocumentError, Limits};
 use sardonyx_index::matcher::{DocumentInput, process_document, process_documents};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -38,6 +40,8 @@ pub struct InputDocument<'a> {
     pub id: &'a str,
     /// The explicit timestamp. Without it, the stream's timestamp path must find one.
     pub time: Option<i64>,
+    /// How the explicit timestamp was written.
+    pub form: TimeForm,
     /// See [`ExtractedDocument::arrival`].
     pub arrival: i64,
 }
@@ -67,12 +71,15 @@ pub struct ExtractedBatch<'a> {
 #[derive(Debug)]
 pub struct Extraction {
     /// The result of the stream's timestamp path, if it has one.
-    time: Option<Result<StatedTime, String>>,
+    time: Option<EventTime>,
+    /// The zone of the stream's local times.
+    zone: Option<TimeZone>,
     witnesses: Witnesses<'static>,
 }
 
 impl<'a> ExtractedBatch<'a> {
-    /// Adds a document to `documents` or, if it has an error, to `unreadable`.
+    /// Adds a document to `documents` or, if it has an error, to `unreadable`. A possible partner whose time cannot be
+    /// used goes to both, so that it marks absences.
     pub fn add(
         &mut self,
         population: &Population,
@@ -80,38 +87,39 @@ impl<'a> ExtractedBatch<'a> {
         extract: Result<Extraction, DocumentError>,
     ) {
         let InputDocument { number, id, arrival, input: DocumentInput { stream, now, content, .. }, .. } = *given;
-        let Extraction { time: declared, mut witnesses } = match extract {
+        let Extraction { time: declared, zone, mut witnesses } = match extract {
             Ok(extract) => extract,
             Err(error) => return self.unreadable.push((number, ExtractionError::Document(error))),
         };
-        match timestamp(given.time, declared) {
-            Ok(StatedTime { time, zone, several_times }) => {
-                // The time of a document that no join reads decides no pair.
-                if !witnesses.tuples.is_empty() {
-                    witnesses.remarks.zone = zone;
-                    witnesses.remarks.several_times = several_times;
-                }
-                let (version, digest) = (population.version(), digest_of(content));
-                self.documents.push(ExtractedDocument {
-                    number,
-                    stream,
-                    id,
-                    time,
-                    arrival,
-                    now,
-                    version,
-                    digest,
-                    witnesses,
-                });
+        let mut time = event_time(given, declared, zone.as_ref());
+        // Several times, or a path that was meant for the document, matter only if a join reads it.
+        if let Some(fault) = time.fault.take().filter(|_| time.form.is_refused() || !witnesses.tuples.is_empty()) {
+            self.unreadable.push((number, ExtractionError::Timestamp(fault)));
+            if !time.form.is_refused() {
+                time = EventTime::unreadable(None);
             }
-            Err(reason) => self.unreadable.push((number, ExtractionError::Timestamp(reason))),
         }
+        if time.form.is_refused() && (witnesses.tuples.is_empty() || !population.has_deadlines()) {
+            return;
+        }
+        witnesses.form = time.form;
+        self.documents.push(ExtractedDocument {
+            number,
+            stream,
+            id,
+            time: time.time,
+            arrival,
+            now,
+            version: population.version(),
+            digest: digest_of(content),
+            witnesses,
+        });
     }
 }
 
-fn timestamp(explicit: Option<i64>, declared: Option<Result<StatedTime, String>>) -> Result<StatedTime, String> {
-    let explicit = explicit.map(|time| StatedTime { time, zone: Zone::Known, several_times: None });
-    explicit.map(Ok).or(declared).unwrap_or_else(|| Err("the document has no timestamp".into()))
+fn event_time(given: &InputDocument<'_>, declared: Option<EventTime>, zone: Option<&TimeZone>) -> EventTime {
+    let explicit = given.time.map(|time| EventTime::given(time, given.form, zone));
+    explicit.or(declared).unwrap_or_else(|| EventTime::unreadable(Some("the document has no timestamp".into())))
 }
 
 /// Hashes the content. The result is never zero, which stands for unknown content.
@@ -193,6 +201,8 @@ pub struct StreamSetStatus {
     pub watermark: Option<i64>,
     pub next_deadline: Option<i64>,
     pub has_absences: bool,
+    /// Whether its documents have stated dates, and no time of day.
+    pub has_only_dates: bool,
 }
 
 impl Session {
@@ -249,7 +259,8 @@ impl Session {
         let published = PublishedDocument { document, stream, is_derived: false };
         let texts = (self.results || population.publishes()).then_some(shared);
         let witnesses = extract_witnesses(population, worker, published, texts).into_owned();
-        Extraction { time: self.timestamp_paths.read(document, stream, population.cost_limit()), witnesses }
+        let time = self.timestamp_paths.read(document, stream, population.cost_limit());
+        Extraction { time, zone: self.timestamp_paths.zone_of(stream).cloned(), witnesses }
     }
 
     /// Parses and extracts documents on several threads.
@@ -274,24 +285,41 @@ impl Session {
         batch
     }
 
-    /// The warnings about the times and names that were read from documents. A session gives each warning once. Joining
+    /// The warnings about the names that were read from documents. A session gives each warning once. Joining
     /// includes this, so only a caller that extracts documents for another session needs it.
     pub fn warnings_about(&self, population: &Population, documents: &[ExtractedDocument<'_>]) -> Vec<Warning> {
         let mut log = self.remarks.lock().unwrap_or_else(PoisonError::into_inner);
         let mut warnings = Vec::new();
-        for ExtractedDocument { stream, time, now, witnesses: Witnesses { remarks, .. }, .. } in documents {
-            let document = ReadDocument { stream: *stream, time: *time, now: Some(*now), remarks };
-            log.add(document, &self.timestamp_paths, &mut warnings);
-            for pattern_node in &remarks.unfindable_names {
-                log.add_unfindable_name(population, *pattern_node, &mut warnings);
-            }
+        for pattern_node in documents.iter().flat_map(|document| &document.witnesses.remarks.unfindable_names) {
+            log.add_unfindable_name(population, *pattern_node, &mut warnings);
         }
         warnings
     }
 
-    /// The warning for a caller that is about to compare the documents' times with a time that has a zone.
-    pub fn warning_of_assumed_zone(&self) -> Option<Warning> {
-        self.remarks.lock().unwrap_or_else(PoisonError::into_inner).warning_of_assumed_zone()
+    /// Whether the zone of local times decides which deadlines an advance to `time` fires. `is_local` says that this
+    /// time has no zone itself.
+    pub fn is_ambiguous_advance(&self, joins: &Joins, time: i64, is_local: bool) -> bool {
+        let mut engine = self.lock();
+        let population = joins.snapshot();
+        let zones_digest = engine.state.settings.zones_digest;
+        engine.state.watermarks.forms.adopt_zones(zones_digest);
+        let State { watermarks, timers, .. } = &engine.state;
+        watermarks.sets().iter().any(|set| {
+            engine.absences.waiting.first_due_of(timers, set.id).is_some()
+                && watermarks.forms.is_ambiguous_advance(&population, set.id, time, is_local)
+        })
+    }
+
+    /// Lets the stream sets that keep UTC in another session do so here, where their joins are rebuilt.
+    pub fn keep_utc_like(&self, other: &Session) {
+        let sets = other.lock().state.watermarks.forms.sets_keeping_utc();
+        let mut engine = self.lock();
+        sets.into_iter().for_each(|set| engine.state.watermarks.forms.keep_utc(set));
+    }
+
+    /// The named streams that have had a document.
+    pub fn used_streams(&self) -> Vec<String> {
+        self.lock().state.watermarks.clocks().map(|(stream, _)| stream.to_owned()).collect()
     }
 
     /// Extracts and joins documents with one snapshot of the subscriptions, which `current` supplies. `extract` may do
@@ -388,34 +416,33 @@ impl Session {
             watermark: Some(watermarks.watermark(set.id)).filter(|watermark| *watermark > i64::MIN),
             next_deadline: engine.absences.waiting.first_due_of(&engine.state.timers, set.id),
             has_absences: population.stream_sets().has_absences(set.id),
+            has_only_dates: watermarks.forms.has_only_dates(set.id),
         });
         all.collect()
     }
 
-    /// Reads timestamps as joining would, without touching the state. Returns the timestamps, the errors, and
-    /// the warnings about the times.
+    /// Reads timestamps as joining would, without touching the state. Returns the timestamps and the errors.
     pub fn timestamps(
         &self,
         limits: &Limits,
         given: &[InputDocument<'_>],
-    ) -> (ByNumber<i64>, ByNumber<ExtractionError>, Vec<Warning>) {
-        let mut warnings = Vec::new();
-        let (mut dated, mut unreadable) = (Vec::new(), Vec::new());
-        for InputDocument { number, input, time, .. } in given {
-            let declared = |document: &Document| self.timestamp_paths.read(document, input.stream, self.cost_limit);
-            let declared = process_document(input, limits, declared).map_err(ExtractionError::Document);
-            match declared.and_then(|declared| timestamp(*time, declared).map_err(ExtractionError::Timestamp)) {
-                Ok(StatedTime { time, zone, several_times }) => {
-                    let remarks = Remarks { zone, several_times, ..Remarks::default() };
-                    let document = ReadDocument { stream: input.stream, time, now: None, remarks: &remarks };
-                    let mut log = self.remarks.lock().unwrap_or_else(PoisonError::into_inner);
-                    log.add(document, &self.timestamp_paths, &mut warnings);
-                    dated.push((*number, time));
+    ) -> (ByNumber<i64>, ByNumber<ExtractionError>) {
+        let mut dated = Vec::new();
+        let mut unreadable = Vec::new();
+        for given in given {
+            let stream = given.input.stream;
+            let declared = |document: &Document| self.timestamp_paths.read(document, stream, self.cost_limit);
+            let time = process_document(&given.input, limits, declared)
+                .map(|declared| event_time(given, declared, self.timestamp_paths.zone_of(stream)));
+            match time {
+                Ok(EventTime { fault: Some(fault), .. }) => {
+                    unreadable.push((given.number, ExtractionError::Timestamp(fault)));
                 }
-                Err(reason) => unreadable.push((*number, reason)),
+                Ok(EventTime { time, .. }) => dated.push((given.number, time)),
+                Err(error) => unreadable.push((given.number, ExtractionError::Document(error))),
             }
         }
-        (dated, unreadable, warnings)
+        (dated, unreadable)
     }
 
     /// Starts and ends pauses, and moves frontiers. Returns whether an answer may depend on the change.

@@ -34,6 +34,7 @@ pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documen
         has_clock: false,
         ahead_us: 0,
         ahead_us_by_stream: BTreeMap::new(),
+        zones_digest: 0,
         state_bytes: usize::MAX,
         cache_bytes: usize::MAX,
         results: false,

@@ -13,6 +13,7 @@ use crate::plan::patterns::bounds::{Dimension, Measures};
 use crate::plan::patterns::measures::Measure;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::RootText;
+use crate::time::forms::TimeForm;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::{Document, NodeId, NodeKind, Serializer};
@@ -147,27 +148,14 @@ pub struct Witnesses<'d> {
     /// The budget units that extraction has spent, for the statistics.
     pub(crate) cost: u64,
     pub(crate) remarks: Remarks,
-}
-
-/// What is known about the zone of a document's time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Zone {
-    /// The time states its zone, has a declared zone, or was given as an instant.
-    Known,
-    /// The time has a time of day but no zone, and counts as UTC.
-    Assumed,
-    /// The time is a date alone, for which the zone hardly matters.
-    #[default]
-    Irrelevant,
+    /// How the time of the document was written.
+    pub(crate) form: TimeForm,
 }
 
 /// What reading a document has shown that may deserve a warning (`engine/remarks.rs`). No answer depends on it, and it
 /// is not stored.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Remarks {
-    pub(crate) zone: Zone,
-    /// If the path of the time has selected different times: a phrase with the path and two of them.
-    pub(crate) several_times: Option<Box<str>>,
     /// The pattern nodes at which `sx:mentions` has read a name that it cannot find inside a text.
     pub(crate) unfindable_names: Vec<PatternNodeId>,
 }
@@ -180,6 +168,7 @@ impl Witnesses<'_> {
             doubts: self.doubts,
             cost: self.cost,
             remarks: self.remarks,
+            form: self.form,
         }
     }
 }

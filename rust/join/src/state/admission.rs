@@ -12,6 +12,7 @@ use crate::extract::witnesses::{Witness, Witnesses};
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
+use crate::time::forms::TimeForm;
 use crate::time::watermarks::StreamSlot;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, VecDeque};
@@ -291,6 +292,7 @@ pub(crate) struct ArrivedDocument<'a> {
     pub(crate) lateness: Option<Lateness>,
     pub(crate) witnesses: Vec<Witness<'a>>,
     pub(crate) doubts: Vec<Doubt>,
+    pub(crate) form: TimeForm,
 }
 
 impl ArrivedDocument<'_> {

@@ -7,6 +7,7 @@ pub(crate) mod admission;
 pub(crate) mod hot_keys;
 pub(crate) mod partition;
 pub mod results;
+pub(crate) mod screening;
 pub mod settings;
 pub(crate) mod tuples;
 pub(crate) mod uncertainty;
@@ -113,6 +114,8 @@ pub(crate) struct State {
     /// The keys and times for which absences, `NEXT` and totals may lack a document, as after a limit.
     pub(crate) possible_losses: PossibleLosses,
     pub(crate) lost_measures: LostMeasures,
+    /// The keys of the documents that state only a date, until its day ends (`uncertainty/dates.rs`).
+    pub(crate) dates: PossibleLosses,
     reader_histories: ReaderHistories,
     /// The keys of late documents that could have changed a quiet period or a general `HAVING`.
     pub(crate) missed: MissedDocuments,
@@ -179,6 +182,7 @@ impl State {
             uncertain: HashSet::default(),
             possible_losses: PossibleLosses::default(),
             lost_measures: LostMeasures::default(),
+            dates: PossibleLosses::default(),
             reader_histories: ReaderHistories::default(),
             missed: MissedDocuments::default(),
             publishers: Publishers::default(),

@@ -15,6 +15,8 @@ pub struct Settings {
     pub ahead_us: i64,
     /// Overrides `ahead_us` for single streams.
     pub ahead_us_by_stream: BTreeMap<String, i64>,
+    /// A hash of the streams that have a `time_zone`.
+    pub zones_digest: u64,
     /// The limit on the size of the join state.
     pub state_bytes: usize,
     /// The limit on the size of the pair operator's decision cache.

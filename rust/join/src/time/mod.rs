@@ -50,6 +50,8 @@
 //! - A join with only a `WHERE` condition would have no key by which to index or partition its state.
 
 pub(crate) mod beginnings;
+pub(crate) mod event_times;
+pub mod forms;
 pub(crate) mod frontiers;
 pub mod holds;
 pub mod pauses;

@@ -1,26 +1,30 @@
 //! Reads the event time that a document states.
 
-use crate::extract::witnesses::Zone;
+use super::event_times::EventTime;
+use super::forms::TimeForm;
 use sardonyx_document::Document;
-use sardonyx_document::timestamps::{MOMENTS, TimeError, TimeZone, parse_event_time, parse_timestamp};
+use sardonyx_document::timestamps::TimeZone;
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::{Cell, Constant, ConstantRef, ExprId, Query};
 use sardonyx_query::ir::symbols::{DocumentSymbols, Symbols};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
 use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The number of characters of a timestamp that a message quotes.
 const SHOWN_CHARACTERS: usize = 100;
 pub(crate) const DAY_US: i64 = 86_400_000_000;
 
 /// The XPath expressions that find the event time in a document: one for each stream of the setting `timestamps`, and
-/// perhaps one for all other documents.
+/// perhaps one for all other documents. The zones of local times are chosen in the same way.
 #[derive(Debug, Default)]
 pub struct TimestampPaths {
     symbols: Symbols,
     by_stream: BTreeMap<Box<str>, TimestampPath>,
     default_path: Option<TimestampPath>,
+    zones: BTreeMap<Box<str>, TimeZone>,
+    default_zone: Option<TimeZone>,
 }
 
 #[derive(Debug)]
@@ -29,17 +33,6 @@ struct TimestampPath {
     cells: Box<[Cell]>,
     root: ExprId,
     constants: Box<[Constant]>,
-    /// The zone of times that state none, in place of UTC.
-    time_zone: Option<TimeZone>,
-}
-
-/// The event time that a document states.
-#[derive(Debug)]
-pub(crate) struct StatedTime {
-    pub(crate) time: i64,
-    pub(crate) zone: Zone,
-    /// If the expression has selected different times: a phrase with the expression and two of them.
-    pub(crate) several_times: Option<Box<str>>,
 }
 
 impl TimestampPaths {
@@ -47,13 +40,7 @@ impl TimestampPaths {
     ///
     /// # Errors
     /// If the text is not an XPath 1.0 expression.
-    pub fn declare(
-        &mut self,
-        stream: Option<&str>,
-        text: &str,
-        namespaces: &[(&str, &str)],
-        time_zone: Option<TimeZone>,
-    ) -> Result<(), XPathError> {
+    pub fn declare(&mut self, stream: Option<&str>, text: &str, namespaces: &[(&str, &str)]) -> Result<(), XPathError> {
         let mut parser = Parser::default();
         let context = StaticContext { namespaces, ignore_namespaces: false, limits: QueryLimits::default() };
         let parsed = parser.parse(text, &context, &mut self.symbols)?;
@@ -62,7 +49,6 @@ impl TimestampPaths {
             cells: parsed.cells().into(),
             root: parsed.root,
             constants: parsed.constants().into(),
-            time_zone,
         };
         match stream {
             Some(stream) => self.by_stream.insert(stream.into(), path),
@@ -71,62 +57,62 @@ impl TimestampPaths {
         Ok(())
     }
 
-    fn path_of(&self, stream: Option<&str>) -> Option<&TimestampPath> {
-        stream.and_then(|stream| self.by_stream.get(stream)).or(self.default_path.as_ref())
+    /// Sets the zone of a stream's local times, or with `None` that of all other documents.
+    pub fn declare_zone(&mut self, stream: Option<&str>, zone: TimeZone) {
+        match stream {
+            Some(stream) => self.zones.insert(stream.into(), zone),
+            None => self.default_zone.replace(zone),
+        };
     }
 
-    /// The text of the expression that applies to a stream.
-    pub(crate) fn text_of(&self, stream: Option<&str>) -> Option<&str> {
-        self.path_of(stream).map(|path| &*path.text)
+    /// The value for `Settings::zones_digest`.
+    pub fn zones_digest(&self) -> u64 {
+        let streams = self.zones.keys();
+        streams.fold(self.default_zone.is_some().into(), |digest, stream| xxh3_64_with_seed(stream.as_bytes(), digest))
+    }
+
+    pub(crate) fn zone_of(&self, stream: Option<&str>) -> Option<&TimeZone> {
+        stream.and_then(|stream| self.zones.get(stream)).or(self.default_zone.as_ref())
     }
 
     /// Returns the time of a document, or `None` if no expression applies to its stream.
-    ///
-    /// # Errors
-    /// A message for the user, if the expression fails or its value is not a timestamp.
-    pub(crate) fn read(
-        &self,
-        document: &Document,
-        stream: Option<&str>,
-        cost_limit: u64,
-    ) -> Option<Result<StatedTime, String>> {
-        let path = self.path_of(stream)?;
+    pub(crate) fn read(&self, document: &Document, stream: Option<&str>, cost_limit: u64) -> Option<EventTime> {
+        let path = stream.and_then(|stream| self.by_stream.get(stream)).or(self.default_path.as_ref())?;
         let symbols = DocumentSymbols::new(document, &self.symbols);
-        Some(path.read(&mut Evaluator::new(document, &symbols, cost_limit)))
+        Some(path.read(&mut Evaluator::new(document, &symbols, cost_limit), self.zone_of(stream)))
     }
 }
 
 impl TimestampPath {
-    fn read<'a>(&'a self, evaluator: &mut Evaluator<'a>) -> Result<StatedTime, String> {
+    fn read<'a>(&'a self, evaluator: &mut Evaluator<'a>, zone: Option<&TimeZone>) -> EventTime {
         let constants: Vec<ConstantRef<'_>> = self.constants.iter().map(Constant::as_ref).collect();
         let query = Query { cells: &self.cells, root: self.root };
-        let value = evaluator.value(query, &constants, NodeRef::ROOT).map_err(|error| error.to_string())?;
+        let value = match evaluator.value(query, &constants, NodeRef::ROOT) {
+            Ok(value) => value,
+            Err(error) => return EventTime::unreadable(Some(error.to_string())),
+        };
         let text = evaluator.to_text(&value);
-        let (time, zone) =
-            self.parse(&text).map_err(|reason| format!("{} gives {:?}, which {reason}", self.text, shown(&text)))?;
+        let mut first = EventTime::parse(&text, zone);
+        if let Some(fault) = &mut first.fault {
+            *fault = format!("{} gives {:?}, which {fault}", self.text, shown(&text));
+            return first;
+        }
         let further_nodes = if let Value::Nodes(nodes) = &value { &nodes[1..] } else { &[] };
         let is_other_time = |other: &&str| {
-            *other != &*text
-                && self.parse(other).map_or_else(|_| parse_timestamp(other).is_ok(), |(other, _)| other != time)
+            let other = (*other != &*text).then(|| EventTime::parse(other, zone));
+            other.is_some_and(|other| other.form != TimeForm::Unreadable && other.time != first.time)
         };
         let other_time = further_nodes.iter().map(|node| evaluator.string_value(*node)).find(is_other_time);
-        let several_times =
-            other_time.map(|other| format!("{} gives {:?} and {:?}", self.text, shown(&text), shown(other)).into());
-        Ok(StatedTime { time, zone, several_times })
-    }
-
-    /// Reads a text as an instant. The error is the reason, as a predicate about the text.
-    fn parse(&self, text: &str) -> Result<(i64, Zone), String> {
-        let written = parse_event_time(text).map_err(|error| error.to_string())?;
-        let is_date = written.local % DAY_US == 0;
-        match (written.zone, &self.time_zone) {
-            (Some(_), _) => Ok((written.instant(), Zone::Known)),
-            (None, None) => Ok((written.local, if is_date { Zone::Irrelevant } else { Zone::Assumed })),
-            (None, Some(time_zone)) => {
-                let time = written.local - time_zone.offset_of(written.local, written.is_date).map_err(|error| error.to_string())?;
-                if MOMENTS.contains(&time) { Ok((time, Zone::Known)) } else { Err(TimeError::OutOfRange.to_string()) }
-            }
-        }
+        first.fault = other_time.map(|other| {
+            format!(
+                "the document has several event times, so it joins nothing: {path} gives {:?} and {:?}. Make each event \
+                 a document with `record` (--record), or write ({path})[1] if you mean the first time",
+                shown(&text),
+                shown(other),
+                path = self.text
+            )
+        });
+        first
     }
 }
 

@@ -9,6 +9,7 @@
 //! a *target*. After the engine has fired the timers before the targets, `commit` moves the watermarks.
 
 use super::beginnings::Beginnings;
+use super::forms::SeenForms;
 use super::holds::Progress;
 use crate::plan::streams::flows::StreamSelector;
 use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
@@ -105,6 +106,7 @@ pub struct Watermarks {
     /// The clock and the time that a restored stream set starts with.
     restored: BTreeMap<StreamSetId, (i64, i64)>,
     pub(crate) beginnings: Beginnings,
+    pub(crate) forms: SeenForms,
 }
 
 impl Watermarks {
@@ -124,6 +126,7 @@ impl Watermarks {
             moving,
             restored,
             beginnings: Beginnings::default(),
+            forms: SeenForms::default(),
         }
     }
 
@@ -495,6 +498,7 @@ impl Watermarks {
             writer.bytes.push(u8::from(*holds));
         }
         self.beginnings.write(&mut writer);
+        self.forms.write(&mut writer, |set| self.set(set).is_some());
         writer
     }
 
@@ -522,6 +526,11 @@ impl Watermarks {
                 Ok(Progress { stream, time: reader.read_i64()?, holds: reader.take(1)?[0] != 0 })
             })?;
             watermarks.beginnings = Beginnings::read(&mut reader)?;
+            watermarks.forms = if reader.is_empty() {
+                SeenForms::unrecorded(stream_sets.sorted().into_iter().map(|(id, _)| id))
+            } else {
+                SeenForms::read(&mut reader)?
+            };
         }
         watermarks.sync_with(stream_sets);
         Ok(watermarks)

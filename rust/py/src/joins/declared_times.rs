@@ -15,17 +15,21 @@ pub(super) struct DeclaredTime<'py> {
     xpath: String,
     namespaces: Option<Bound<'py, PyMapping>>,
     ignore_namespaces: bool,
-    zone: Option<TimeZone>,
 }
 
-/// Compiles the declarations. Raises `SettingsError` for an invalid XPath.
-pub(super) fn timestamp_paths(py: Python<'_>, declared_times: Vec<DeclaredTime<'_>>) -> PyResult<TimestampPaths> {
+/// Compiles the declarations, with the zones of streams. Raises `SettingsError` for an invalid XPath.
+pub(super) fn timestamp_paths(
+    py: Python<'_>,
+    declared_times: Vec<DeclaredTime<'_>>,
+    zones: Vec<(Option<String>, TimeZone)>,
+) -> PyResult<TimestampPaths> {
     let mut paths = TimestampPaths::default();
+    zones.into_iter().for_each(|(stream, zone)| paths.declare_zone(stream.as_deref(), zone.0));
     for declared in declared_times {
         let pairs = namespaces(declared.namespaces.as_ref())?;
         let bindings = if declared.ignore_namespaces { vec![IGNORING] } else { borrow(&pairs) };
         let stream = declared.stream.as_deref();
-        paths.declare(stream, &declared.xpath, &bindings, declared.zone.map(|zone| zone.0)).map_err(|error| {
+        paths.declare(stream, &declared.xpath, &bindings).map_err(|error| {
             let mut fields = Fields::from(error);
             let of_stream = stream.map(|stream| format!(" of stream {stream:?}")).unwrap_or_default();
             fields.message = format!("the timestamp{of_stream}: {}", fields.message);

@@ -57,6 +57,8 @@ fn join_one(
 
 /// Gives each document to its readers before the next one, so that all states stop after the same document.
 #[pyfunction]
+#[pyo3(signature = (states, readers, payloads, ids, timestamps_us, streams, texts, arrivals_us, now_us, trees, size_limit,
+                    follow_up_limit, time_forms=None))]
 #[allow(clippy::too_many_arguments)] // they are Python's
 pub(crate) fn join_in_step<'py>(
     py: Python<'py>,
@@ -72,8 +74,9 @@ pub(crate) fn join_in_step<'py>(
     trees: Option<Trees>,
     size_limit: usize,
     follow_up_limit: usize,
+    time_forms: Option<Chunks>,
 ) -> PyResult<(usize, Bound<'py, PyDict>)> {
-    let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
+    let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
     let columns = Columns { arrivals: Some(arrivals_us), now: now_us, trees, ..columns };
     let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
     if readers.len() != count || readers.iter().flatten().any(|reader| *reader >= states.len()) {

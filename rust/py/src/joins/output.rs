@@ -74,8 +74,6 @@ pub(super) fn named_warnings(warnings: &[Warning]) -> Vec<(&'static str, &str)> 
         Warning::HotKey(subscription_id) => ("hot_key", &**subscription_id),
         Warning::SameId(subscription_id) => ("same_id", &**subscription_id),
         Warning::Tie(subscription_id) => ("tie", &**subscription_id),
-        Warning::AssumedUtc(example) => ("assumed_utc", &**example),
-        Warning::SeveralTimes(example) => ("several_times", &**example),
         Warning::UnfindableName(subscription_id) => ("unfindable_name", &**subscription_id),
     });
     named.collect()

@@ -20,7 +20,6 @@ from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.generations import Generation
 from sardonyx.joins.declared_times import time_zones
 from sardonyx.joins.output import WarningLog
-from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.accumulators import logging_on_driver
@@ -34,7 +33,6 @@ from sardonyx.spark.joins.buckets.results import (
     evaluate,
     hot_key_warning,
     join_times,
-    latest_time,
     must_fire_again,
     repairs_left,
     warnings_of,
@@ -84,7 +82,7 @@ class BucketJoins:
     ) -> None:
         core = worker_settings(settings, limits)
         self._log = BatchLog(checkpoint, core, allow_state_loss, pinned)
-        self._small_times, self._warnings = SmallTimes(), WarningLog()
+        self._warnings = WarningLog()
         self._times = EventTimes(checkpoint)
         self._ids = ids
         self._repairs: list[Broadcast[bytes]] = []
@@ -178,7 +176,6 @@ class BucketJoins:
                 "batch %s repeats a document with other content or keys, so its deadlines fire with the next batch",
                 batch_id,
             )
-        self._small_times.see(latest_time(reports))
         self._warnings.add(warnings_of(reports))
         counts: Counter[str] = Counter()
         for report in reports:

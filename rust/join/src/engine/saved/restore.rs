@@ -4,8 +4,9 @@
 //! of a [`Restoration`]. After an error, the population and the engine must be dropped.
 
 use super::state::{
-    DEFERRED, FRONTIERS, LATE_DOCUMENTS, LOST_MEASURES, MISSED, PAUSES, POSSIBLE_LOSSES, QUIET_LOG, QUIET_PERIODS,
-    REPORTED_ABSENCES, REPORTED_SILENCES, SEPARATE_STREAMS, SINCE, TOTALS, UNCERTAIN, WATCHES, WHOLE_SET_TAG,
+    DATES, DEFERRED, FRONTIERS, LATE_DOCUMENTS, LOST_MEASURES, MISSED, PAUSES, POSSIBLE_LOSSES, QUIET_LOG,
+    QUIET_PERIODS, REPORTED_ABSENCES, REPORTED_SILENCES, SEPARATE_STREAMS, SINCE, TOTALS, UNCERTAIN, WATCHES,
+    WHOLE_SET_TAG,
 };
 use super::texts::TextReader;
 use crate::collections::number_sets::NumberSet;
@@ -302,6 +303,11 @@ impl<'b> Restoration<'b> {
             POSSIBLE_LOSSES => {
                 while !section.is_empty() {
                     engine.state.possible_losses.insert(PossibleLoss::read(section)?);
+                }
+            }
+            DATES => {
+                while !section.is_empty() {
+                    engine.state.dates.insert_within(PossibleLoss::read(section)?, usize::MAX);
                 }
             }
             LOST_MEASURES => engine

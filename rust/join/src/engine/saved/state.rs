@@ -50,6 +50,8 @@ pub(super) const MISSED: u32 = 13;
 pub(super) const SEPARATE_STREAMS: u32 = 14;
 pub(super) const QUIET_LOG: u32 = 15;
 pub(super) const LOST_MEASURES: u32 = 16;
+/// The keys of the documents that state only a date.
+pub(super) const DATES: u32 = 20;
 
 /// Begins an entry of the table of values that holds a whole set. No key of a value begins with this byte.
 pub(super) const WHOLE_SET_TAG: u8 = 4;
@@ -148,6 +150,8 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         deferred.write_u32(number);
         deferred.write_i64(until);
     }
+    let mut dates = Writer::default();
+    engine.state.dates.iter().for_each(|date| date.write(&mut dates));
     let further = [
         (SINCE, since),
         (LOST_MEASURES, engine.state.lost_measures.save(|id| parts.operands.get(id).map(|_| operands.number(id)))),
@@ -162,6 +166,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (REPORTED_ABSENCES, engine.absences.reported.save(population)),
         (QUIET_PERIODS, engine.quiet.save(population)),
         (QUIET_LOG, engine.quiet.save_log(population)),
+        (DATES, dates),
     ];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         body.write_u32(tag);

@@ -11,20 +11,22 @@ use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
 use crate::plan::population::Population;
 use crate::plan::scratch::RootText;
 use crate::state::admission::UNKNOWN_CONTENT;
+use crate::time::forms::TimeForm;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 
-/// The digest follows the witnesses, except in the parcels of buckets.
-const DIGEST_BYTES: usize = 8;
+/// The digest and the form of the time follow the witnesses, except in the parcels of buckets. The form may be missing.
+const TRAILER_BYTES: usize = 9;
 /// Appended to the list of unsearched pattern nodes to announce that doubts follow the witnesses.
 const HAS_DOUBTS: u32 = u32::MAX;
 /// Stands in place of the text of a value, and announces a set. UTF-8 does not have this byte.
 const SET_FOLLOWS: &[u8] = &[0xff];
 
-/// Encodes the witnesses and the digest of a document.
+/// Encodes the witnesses, the digest and the form of the time of a document.
 pub fn encode_witnesses(ExtractedDocument { witnesses, digest, .. }: &ExtractedDocument<'_>) -> Vec<u8> {
     let mut writer = Writer::default();
     write_witnesses(&mut writer, witnesses.tuples.iter(), &witnesses.unsearched, &witnesses.doubts);
     writer.write_u64(*digest);
+    writer.bytes.push(witnesses.form as u8);
     writer.bytes
 }
 
@@ -86,9 +88,13 @@ pub(crate) fn read_text(reader: &mut Reader<'_>) -> Read<RootText> {
 /// If the bytes are malformed, or refer to parts that the population lacks.
 pub(crate) fn decode_witnesses<'b>(population: &Population, bytes: &'b [u8]) -> Read<(Witnesses<'b>, u64)> {
     let mut reader = Reader::new(bytes);
-    let witnesses =
-        if bytes.len() > DIGEST_BYTES { read_witnesses(population, &mut reader)? } else { Witnesses::default() };
-    Ok((witnesses, if reader.is_empty() { UNKNOWN_CONTENT } else { reader.read_u64()? }))
+    let mut witnesses =
+        if bytes.len() > TRAILER_BYTES { read_witnesses(population, &mut reader)? } else { Witnesses::default() };
+    let digest = if reader.is_empty() { UNKNOWN_CONTENT } else { reader.read_u64()? };
+    if !reader.is_empty() {
+        witnesses.form = TimeForm::numbered(reader.take(1)?[0])?;
+    }
+    Ok((witnesses, digest))
 }
 
 fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<Witnesses<'b>> {

@@ -29,7 +29,7 @@ use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty, notification_id};
 use crate::state::tuples::values::key_text;
 use crate::state::uncertainty::possible_losses::{
-    late_subject, pattern_node_subject, stream_subject, value_subject, variant_subject,
+    UnjoinedPartner, pattern_node_subject, stream_subject, value_subject, variant_subject,
 };
 use crate::state::uncertainty::ties::Obstacle;
 use smallvec::SmallVec;
@@ -55,7 +55,7 @@ pub(super) struct DueResult {
     pub(super) key: SmallVec<[ValueId; 2]>,
     /// Whether a reply came just before the request, or another witness ties with the partner of `NEXT`.
     pub(super) is_tied: bool,
-    /// Whether a late document may have been a nearer partner of `NEXT`, or a partner of the absence.
+    /// Whether a late or refused document may have been a nearer partner of `NEXT`, or a partner of the absence.
     pub(super) has_late_rival: bool,
     /// A possible reply for which `WHERE` raised an error.
     unknown: Option<UnknownPartner>,
@@ -328,17 +328,20 @@ impl AbsenceOperator<'_> {
             });
             let (query, unknown) = (&population.queries()[member.query].key, unknown_partners.remove(&(member, since)));
             let times = time.saturating_add(query.min_gap)..=watch.due;
+            let bounds = query.bounds_of(false);
             let has_late_rival = match right {
                 Some(right) => {
                     let between = time + 1..=self.state.tuples[right].time - 1;
                     self.state.may_lack_derived(population, query.right, &between)
-                        || self.has_late_partner(population, case, query.bounds_of(false), &between)
+                        || self.has_unjoined_partner(population, case, UnjoinedPartner::Late, bounds, &between)
+                        || self.has_unjoined_partner(population, case, UnjoinedPartner::Untimed, bounds, &between)
                 }
                 None => {
                     has_late_request
                         || self.state.may_lack_derived(population, query.right, &times)
                         || (self.state.is_behind_ended_hold(*times.start())
-                            && self.has_late_partner(population, case, query.bounds_of(false), &times))
+                            && self.has_unjoined_partner(population, case, UnjoinedPartner::Late, bounds, &times))
+                        || self.has_unjoined_partner(population, case, UnjoinedPartner::Untimed, bounds, &times)
                 }
             };
             let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times, since);
@@ -448,11 +451,13 @@ impl AbsenceOperator<'_> {
         }
     }
 
-    /// Whether a late document within `times` may have matched a right block with these bounds, and the key of the case.
-    pub(super) fn has_late_partner(
+    /// Whether an unjoined document within `times` may have matched a right block with these bounds, and the key of the
+    /// case.
+    pub(super) fn has_unjoined_partner(
         &self,
         population: &Population,
         case: &Case<'_>,
+        cause: UnjoinedPartner,
         bounds: &[Bound],
         times: &RangeInclusive<i64>,
     ) -> bool {
@@ -463,8 +468,8 @@ impl AbsenceOperator<'_> {
         case.keys().any(|key| {
             operands.iter().zip(key).all(|(name, value)| {
                 let (losses, subject) =
-                    (&self.state.possible_losses, late_subject(name, Some(self.state.values.key(*value))));
-                losses.find(late_subject(name, None), times.clone()).is_some()
+                    (&self.state.possible_losses, cause.subject(name, Some(self.state.values.key(*value))));
+                losses.find(cause.subject(name, None), times.clone()).is_some()
                     || self.state.find_loss(population, subject, bounds, times).is_some()
             })
         })

@@ -22,6 +22,7 @@ use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
 use crate::plan::quiet::classes::{QuietClass, QuietId, axes};
 use crate::plan::quiet::members::{Audience, MemberSubset};
+use crate::state::uncertainty::possible_losses::UnjoinedPartner;
 use smallvec::SmallVec;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -249,7 +250,8 @@ impl AbsenceOperator<'_> {
                 || self.state.has_doubt(population, case.shape, query, key, times.clone(), 0)
         };
         case.shape.right.pattern_nodes().any(|id| population.is_split(id))
-            || self.has_late_partner(population, case, &[], &times)
+            || self.has_unjoined_partner(population, case, UnjoinedPartner::Late, &[], &times)
+            || self.has_unjoined_partner(population, case, UnjoinedPartner::Untimed, &[], &times)
             || self.state.may_lack_derived(population, query.right, &times)
             || (right.is_none() && may_lack_reply())
     }

@@ -47,6 +47,13 @@ pub enum FailureReason {
         left: Arc<str>,
         error: Arc<str>,
     },
+    /// A document and a possible partner are of one day, and one of them has no time of day.
+    #[error(
+        "this document has a possible partner on the same day, but one of the two states only the date. The join cannot \
+         tell whether they are within its window, so it makes no pair, and marks an open absence as uncertain. Give both \
+         a time of day, or read only the dates of both, as the timestamp substring(PATH, 1, 10) does"
+    )]
+    DateBesideTime,
 }
 
 /// The result, deadline or document that a failure is about. Buckets need this to report each failure once.

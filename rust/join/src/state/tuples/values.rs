@@ -144,6 +144,12 @@ impl Values {
         self.entries.prefetch(id);
     }
 
+    /// The id of a value that some tuple has.
+    pub(crate) fn find(&self, value: &str) -> Option<ValueId> {
+        let key = value_key(value);
+        self.table.find(self.hash(&key[1..]), |id| self.entries[*id].key == key).copied()
+    }
+
     pub(crate) fn acquire_key(&mut self, key: &[u8]) -> ValueId {
         let hash = self.hash(key.get(1..).unwrap_or_default());
         let entries = &mut self.entries;

@@ -6,7 +6,7 @@
 //! undecided, and a total incomplete.
 //!
 //! The same structure remembers late documents, doubts and inherited marks, which make results uncertain. The seeds
-//! 0 to 3 keep the kinds of subject apart, and are part of the stored format.
+//! 0 to 4 keep the kinds of subject apart, and are part of the stored format.
 
 use crate::extract::witnesses::Witness;
 use crate::plan::budget::{Budget, ExceededLimit};
@@ -53,10 +53,20 @@ pub(crate) fn value_subject(operand: &StableName, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, xxh3_64_with_seed(operand, 1))
 }
 
-/// The subject for late documents with one value of an operand or, without `key`, with any value.
-pub(crate) fn late_subject(operand: &StableName, key: Option<&[u8]>) -> u64 {
-    let any = xxh3_64_with_seed(operand, 3);
-    key.map_or(any, |key| xxh3_64_with_seed(key, any))
+/// Why a possible partner was not joined. The numbers are seeds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum UnjoinedPartner {
+    Late = 3,
+    /// Its time is refused (`untimed.rs`), or is only a date (`dates.rs`).
+    Untimed = 4,
+}
+
+impl UnjoinedPartner {
+    /// The subject for such documents with one value of an operand or, without `key`, with any value.
+    pub(crate) fn subject(self, operand: &StableName, key: Option<&[u8]>) -> u64 {
+        let any = xxh3_64_with_seed(operand, self as u64);
+        key.map_or(any, |key| xxh3_64_with_seed(key, any))
+    }
 }
 
 pub(crate) fn stream_subject(stream: &str) -> u64 {
@@ -157,7 +167,7 @@ impl PossibleLosses {
 
     /// Adds a loss. If there are `limit` losses already, it is merged with the previous loss of its subject, or else
     /// the next.
-    pub(super) fn insert_within(&mut self, loss: PossibleLoss, limit: usize) {
+    pub(crate) fn insert_within(&mut self, loss: PossibleLoss, limit: usize) {
         let mut remainders = self.merge(loss, limit);
         while let Some(remainder) = remainders.pop() {
             remainders.extend(self.merge(remainder, limit));
@@ -224,13 +234,13 @@ impl State {
         population: &Population,
         place: (&Witness<'_>, u32),
         subject: u64,
-        time: i64,
+        times: [i64; 2],
         is_state_limit: bool,
     ) {
-        let until = time.saturating_add(population.longest_deadline_window().unwrap_or(0));
+        let until = times[1].saturating_add(population.longest_deadline_window().unwrap_or(0));
         let with_thresholds = !is_state_limit && self.possible_losses.len() < MAX_PRECISE_LOSSES / 16;
         let subject = self.derive_subject(population, place, subject, until, with_thresholds);
-        self.record_possible_loss(population, subject, [time; 2], is_state_limit);
+        self.record_possible_loss(population, subject, times, is_state_limit);
     }
 
     /// Returns a loss of `subject` within `times` that affects a block with these bounds.
@@ -274,7 +284,7 @@ impl State {
                 }
                 if parts.operands.get(value.operand).is_some_and(|operand| operand.reading.measure_number().is_none()) {
                     let subject = value_subject(&names.operand(value.operand), &value_key(&value.value));
-                    self.record_lost_value(population, (tuple, value.binding), subject, arrived.time, true);
+                    self.record_lost_value(population, (tuple, value.binding), subject, [arrived.time; 2], true);
                 }
             }
             if !is_precise {
@@ -308,17 +318,29 @@ impl State {
         let is_after_hold = self.is_behind_ended_hold(arrived.time);
         let is_awaited =
             |source| population.watch_plan(source).is_some_and(|readers| is_after_hold || readers.has_next());
+        let awaited = arrived.witnesses.iter().filter(|witness| is_awaited(witness.source));
+        self.record_partner_keys(population, awaited, UnjoinedPartner::Late, [arrived.time; 2]);
+    }
+
+    /// Records the keys with which some witnesses would have been the right side of a query within `times`.
+    pub(super) fn record_partner_keys<'w>(
+        &mut self,
+        population: &Population,
+        witnesses: impl Iterator<Item = &'w Witness<'w>>,
+        cause: UnjoinedPartner,
+        times: [i64; 2],
+    ) {
         let is_key =
             |operand| population.parts().operands.get(operand).is_some_and(|operand| !operand.as_right.is_empty());
         let mut names = StableNames::new(population);
-        for witness in arrived.witnesses.iter().filter(|witness| is_awaited(witness.source)) {
+        for witness in witnesses {
             for value in witness.values.iter().filter(|value| is_key(value.operand)) {
                 let name = names.operand(value.operand);
                 if self.possible_losses.by_subject.len() < MAX_PRECISE_LOSSES / 2 {
-                    let subject = late_subject(&name, Some(&value_key(&value.value)));
-                    self.record_lost_value(population, (witness, value.binding), subject, arrived.time, false);
+                    let subject = cause.subject(&name, Some(&value_key(&value.value)));
+                    self.record_lost_value(population, (witness, value.binding), subject, times, false);
                 } else {
-                    self.record_possible_loss(population, late_subject(&name, None), [arrived.time; 2], false);
+                    self.record_possible_loss(population, cause.subject(&name, None), times, false);
                 }
             }
         }
@@ -354,6 +376,7 @@ impl State {
                 FailureReason::Constructor(_)
                 | FailureReason::Incomplete(_)
                 | FailureReason::Summand(_)
+                | FailureReason::DateBesideTime
                 | FailureReason::UnreadableInBlock(_)
                 | FailureReason::UnreadableInWhere { .. } => continue,
             };

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, time
 from enum import IntEnum
 
@@ -12,7 +12,17 @@ from sardonyx import _core
 from sardonyx.model import from_microseconds, parse_time, to_microseconds
 from sardonyx.system.time_zones import time_zone
 
-__all__ = ["TimeForm", "form_of", "forms_of", "in_zone", "parse_given_time"]
+__all__ = [
+    "TimeForm",
+    "as_text",
+    "form_of",
+    "forms_of",
+    "in_zone",
+    "is_local",
+    "parse_given_time",
+    "with_form",
+    "zone_of",
+]
 
 _COUNT_DIGITS = 8
 
@@ -33,8 +43,14 @@ class TimeForm(IntEnum):
     """The arrival of a document for which an XPath of another stream was probably meant."""
 
 
+class _Local(datetime):
+    """A time that was written without a zone. It has UTC, so that it can be compared with other timestamps."""
+
+    __slots__ = ()
+
+
 class _Date(datetime):
-    """The midnight of a date that was written without a time and a zone."""
+    """The same for a date alone."""
 
     __slots__ = ()
 
@@ -45,8 +61,12 @@ class _Count(datetime):
     __slots__ = ()
 
 
+_CLASSES = {TimeForm.LOCAL: _Local, TimeForm.DATE: _Date, TimeForm.COUNT: _Count}
+_FORMS: dict[type[datetime], TimeForm] = {kind: form for form, kind in _CLASSES.items()}
+
+
 def parse_given_time(text: str, *, small_numbers: bool = True) -> datetime:
-    """As `parse_time`, but a local time stays without a zone, and `form_of` can tell how the time was written.
+    """As `parse_time`, but `form_of` can tell how the time was written.
 
     >>> [form_of(parse_given_time(text)).name for text in ("2026-05-04 09:00Z", "2026-05-04 09:00", "20260504", "7")]
     ['INSTANT', 'LOCAL', 'DATE', 'COUNT']
@@ -54,25 +74,50 @@ def parse_given_time(text: str, *, small_numbers: bool = True) -> datetime:
     moment = parse_time(text, small_numbers=small_numbers)
     _, offset_us, is_date = _core.parse_written_time(text)
     if offset_us is None:
-        return (_Date if is_date else datetime).combine(moment.date(), moment.time())
+        return with_form(moment, TimeForm.DATE if is_date else TimeForm.LOCAL)
     digits = text.strip()
-    return (
-        _Count.combine(moment.date(), moment.timetz()) if digits.isdigit() and len(digits) <= _COUNT_DIGITS else moment
-    )
+    return with_form(moment, TimeForm.COUNT) if digits.isdigit() and len(digits) <= _COUNT_DIGITS else moment
+
+
+def with_form(moment: datetime, form: TimeForm) -> datetime:
+    """A moment in UTC, for which `form_of` gives a form."""
+    return _CLASSES.get(form, datetime).combine(moment.date(), moment.time(), UTC)
 
 
 def form_of(moment: datetime) -> TimeForm:
-    """The form of a timestamp."""
-    if moment.utcoffset() is not None:
-        return TimeForm.COUNT if isinstance(moment, _Count) else TimeForm.INSTANT
-    return TimeForm.DATE if isinstance(moment, _Date) and moment.time() == time.min else TimeForm.LOCAL
+    """The form of a timestamp. A parsed time that has since been given another zone is an instant."""
+    if moment.utcoffset() is None:
+        return TimeForm.LOCAL
+    form = _FORMS.get(type(moment), TimeForm.INSTANT) if moment.tzinfo is UTC else TimeForm.INSTANT
+    return TimeForm.LOCAL if form is TimeForm.DATE and moment.time() != time.min else form
+
+
+def is_local(moment: datetime) -> bool:
+    """Whether a timestamp was given without a zone."""
+    return form_of(moment) in (TimeForm.LOCAL, TimeForm.DATE)
+
+
+def as_text(moment: datetime) -> str:
+    """A timestamp in ISO 8601. A local time or a date gets no zone, so that its reader judges it as such.
+
+    >>> [as_text(parse_given_time(text)) for text in ("20260504", "2026/05/04 09:00", "2026-05-04 09:00Z")]
+    ['2026-05-04', '2026-05-04T09:00:00', '2026-05-04T09:00:00+00:00']
+    """
+    if form_of(moment) is TimeForm.DATE:
+        return moment.date().isoformat()
+    return (moment.replace(tzinfo=None) if is_local(moment) else moment).isoformat()
 
 
 def forms_of(moments: Sequence[datetime | None]) -> pa.Array | None:
     """The forms of timestamps as a column for the core; None if all are missing or instants."""
-    if all(each is None or (type(each) is datetime and each.tzinfo is UTC) for each in moments):
+    if all(each is None or (each.tzinfo is UTC and type(each) not in _FORMS) for each in moments):
         return None
     return pa.array([TimeForm.INSTANT if each is None else form_of(each) for each in moments], pa.uint8())
+
+
+def zone_of(setting: str | Mapping[str, str] | None, stream: str | None) -> str | None:
+    """The zone that the setting `time_zone` gives to a stream."""
+    return setting.get(stream or "") if isinstance(setting, Mapping) else setting
 
 
 def in_zone(moment: datetime, zone: str) -> datetime:
@@ -83,7 +128,7 @@ def in_zone(moment: datetime, zone: str) -> datetime:
     >>> in_zone(datetime(2025, 9, 7), "America/Santiago").isoformat()
     '2025-09-07T04:00:00+00:00'
     """
-    if moment.utcoffset() is not None:
+    if not is_local(moment):
         return moment
     local_us = to_microseconds(moment)
     try:
@@ -91,4 +136,4 @@ def in_zone(moment: datetime, zone: str) -> datetime:
     except OverflowError:  # the first or the last day of the calendar, which stands for "always" or "never"
         return from_microseconds(local_us)
     except ValueError as error:
-        raise ValueError(f"the time {moment} {error}") from None
+        raise ValueError(f"the time {as_text(moment)} {error}") from None
