@@ -714,10 +714,11 @@ class JoinPlan:
     ) -> JoinTime:
         """The time of a bucket, from what `JoinBucket.finish` gave for the batch before."""
     def route(
-        self, settings: JoinState, table: Any, buckets: int, arrival_us: int, parcel_bytes: int, undated: bool
+        self, settings: JoinState, table: Any, buckets: int, arrival_us: int, parcel_bytes: int
     ) -> tuple[int, list[bytes], list[tuple[bytes, int, bytes]], Any]:
         """Route the first rows of witnesses: how many, a parcel for each bucket and the serial one, clocks, refusals.
 
+        The `table` is as for `JoinEngine.join_witnesses`.
         A clock has a key, a rank and an entry. All parcels must get the entry with the largest rank of each key.
         """
     def bucket(
@@ -727,7 +728,6 @@ class JoinPlan:
         number: int,
         buckets: int,
         arrival_us: int,
-        refuses_undated: bool,
         time: JoinTime,
         segments: list[JoinSegment] | None,
         inputs: Sequence[tuple[str | None, int | None, bool]],
@@ -774,6 +774,7 @@ def join_in_step(
     arrivals_us: Any,
     now_us: Any | None,
     trees: Sequence[Tree | None] | None,
+    undated: Any,
     size_limit: int,
     follow_up_limit: int,
     time_forms: Any | None = None,
@@ -804,6 +805,7 @@ class JoinState:
         results: bool,
         cost_limit: int,
         grace_us: int = 0,
+        hold_timeout_us: int = 0,
         ahead_us_by_stream: Mapping[str, int] | None = None,
         declared_times: Sequence[Any] = ...,
         time_zones: Sequence[tuple[str | None, TimeZone]] = ...,
@@ -822,6 +824,7 @@ class JoinState:
         arrivals_us: Any | None = None,
         now_us: Any | None = None,
         trees: Sequence[Tree | None] | None = None,
+        undated: Any = ...,
         matching: tuple[str, int, Index | None] | None = None,
         time_forms: Any | None = None,
     ) -> dict[str, Any]:
@@ -914,7 +917,7 @@ class JoinState:
         """The named streams that have had a document."""
     def stream_sets(
         self, index: Index
-    ) -> list[tuple[int, list[str | None], int | None, int | None, int | None, bool, bool]]:
+    ) -> list[tuple[int, list[str | None], int | None, int | None, int | None, bool, bool, int]]:
         """The fields of each `sardonyx.joins.engine.StreamSet`."""
     def timestamps(
         self,
@@ -930,6 +933,9 @@ class JoinState:
         """Read timestamps; nothing is kept. Keys: `timestamps` (`document`, `timestamp_us`) and `errors`."""
     def pending(self, index: Index, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:
         """How many things a subscription waits for, and the document ids and due times of the `limit` earliest."""
+    @property
+    def lateness_us(self) -> int:
+        """See `JoinEngine.lateness_us`."""
     @property
     def clock_us(self) -> int | None:
         """The largest timestamp so far. Does not wait for documents that are being joined."""

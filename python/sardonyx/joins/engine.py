@@ -77,12 +77,13 @@ class StreamSet(NamedTuple):
     watermark_us: int | None
     """Documents before this time are late for the joins."""
     next_deadline_us: int | None
-    """The earliest due time."""
+    """The earliest due time. For a dated document, it includes the lag behind undated documents."""
     has_absences: bool
     """Whether any of the joins has `NOT FOLLOWED BY`."""
     has_only_dates: bool = False
     """Whether its documents have stated dates, and no time of day."""
     lateness_us: int = 0
+    """The lateness that applies now: 0 after only undated documents."""
 
     def reads(self, stream: str | None) -> bool:
         """Whether the documents of a stream move its time."""
@@ -217,19 +218,22 @@ class JoinEngine:
         `arrived` is from a `Reception` with the same `ahead` and `timestamps`. With `matching`, only the output's
         `matched` reports what cannot be parsed, and a document with a null id is not joined.
         """
-        given = (*arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, arrived.trees, matching)
+        reception = (arrived.arrivals_us, arrived.now_us, arrived.trees, arrived.undated)
+        given = (*arrived.columns, together, threads, *reception, matching)
         answers = [self._state.publish(self.index, *given, time_forms=arrived.time_forms)]
         if (states := _core_states(self.follow_index())) and (count := len(arrived.payloads)):
             readers = [list(range(len(states)))] * count
-            documents = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
             _, found = _core.join_in_step(
-                states, readers, *documents, _UNLIMITED, _UNLIMITED, time_forms=arrived.time_forms
+                states, readers, *arrived.columns, *reception, _UNLIMITED, _UNLIMITED, time_forms=arrived.time_forms
             )
             answers += (found[number] for number in range(len(states)))
         return self._joined(answers)
 
     def join_witnesses(self, witnesses: pa.Table, arrival_us: int | None) -> JoinOutput:
-        """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`."""
+        """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`.
+
+        An additional boolean column `undated` marks the documents whose timestamp is only their arrival.
+        """
         return self._joined([self._state.hear(self.index, witnesses, arrival_us=arrival_us)])
 
     def report_progress(self, inputs: Iterable[InputProgress]) -> bool:
@@ -251,6 +255,9 @@ class JoinEngine:
         Derived documents arrive at `now_us`. Deadlines that may depend on a `held` stream stay open, and so do those
         that are not of the `stream_sets`, if these are given. No further deadline fires once there are `limit`
         notifications, errors and derived documents.
+
+        With `stream_sets`, the time counts as that of a runner's clock: where dated documents lag behind undated ones,
+        their deadlines wait for that lag. Otherwise the time is believed.
         """
         given = (time_us, now_us, list(held), limit, stream_sets)
         if not (rebuilt := self.follow_index()):
@@ -289,7 +296,9 @@ class JoinEngine:
                 next_us = _earliest([own.next_deadline_us, other.next_deadline_us])
                 # The clock of the main state stands still while none of its joins reads these streams.
                 clock_us = max((each.clock_us for each in (own, other) if each.clock_us is not None), default=None)
-                found[own.stream_set_id] = own._replace(clock_us=clock_us, next_deadline_us=next_us)
+                used = (each.lateness_us for each in (own, other) if each.clock_us is not None)
+                merged = own._replace(clock_us=clock_us, next_deadline_us=next_us)
+                found[own.stream_set_id] = merged._replace(lateness_us=max(used, default=own.lateness_us))
         return list(found.values())
 
     def stream_sets_reading(self, streams: Collection[str | None]) -> list[int]:
@@ -333,6 +342,11 @@ class JoinEngine:
     def clock_us(self) -> int | None:
         """The largest timestamp of all streams; None before the first document."""
         return self._state.clock_us
+
+    @property
+    def lateness_us(self) -> int:
+        """`StreamSet.lateness_us` for all streams together."""
+        return self._state.lateness_us
 
     @property
     def watermark_us(self) -> int | None:
@@ -412,7 +426,7 @@ def join_in_step(
             further[at] = range(len(states), len(states := states + _core_states(engine.follow_index())))
     if further:
         readers = [[*own, *(place for at in own for place in further.get(at, ()))] for own in readers]
-    given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
+    given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees, arrived.undated)
     count, answers = _core.join_in_step(
         states, readers, *given, size_limit, follow_up_limit, time_forms=arrived.time_forms
     )

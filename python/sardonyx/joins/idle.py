@@ -1,8 +1,8 @@
 """How far a runner lets the time of joins pass while no document arrives.
 
 The rule is, for each set of streams: their largest timestamp, plus the time that the runner has run since that
-document arrived, minus `JoinSettings.lateness` and `JoinSettings.grace`. Replaying old data therefore reports no
-absence early, and the runner's own downtime does not look like silence. All times are microseconds.
+document arrived, minus their lateness and `JoinSettings.grace`. Replaying old data therefore reports no absence
+early, and the runner's own downtime does not look like silence. All times are microseconds.
 """
 
 from __future__ import annotations
@@ -62,8 +62,10 @@ class Idle(NamedTuple):
         """The value after a look at that timestamp."""
         return self if clock_us == self.clock_us else Idle(clock_us, uptime_us)
 
-    def time_us(self, settings: JoinSettings, uptime_us: int) -> int | None:
-        """The time to advance to; None before the first document."""
+    def time_us(self, settings: JoinSettings, uptime_us: int, lateness_us: int | None = None) -> int | None:
+        """The time to advance to; None before the first document. `StreamSet.lateness_us` overrides the setting."""
         if self.clock_us is None:
             return None
-        return self.clock_us + uptime_us - self.since_us - microseconds(settings.lateness + settings.grace)
+        if lateness_us is None:
+            lateness_us = microseconds(settings.lateness)
+        return self.clock_us + uptime_us - self.since_us - lateness_us - microseconds(settings.grace)

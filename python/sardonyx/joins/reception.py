@@ -45,6 +45,8 @@ class Arrived(NamedTuple):
     trees: list[_core.Tree | None] | None = None
     time_forms: pa.Array | None = None
     """The `TimeForm` of each timestamp; None if all are instants."""
+    undated: pa.Array | bool = False
+    """Whether the timestamp of each document, or of all, is only its arrival."""
 
     @property
     def columns(self) -> tuple[pa.Array, pa.Array, pa.Array, pa.Array | None, pa.Array | None]:
@@ -84,11 +86,13 @@ class Reception:
         if isinstance(documents, DocumentColumns):
             return self._receive_columns(documents, to_microseconds(documents.arrival or now))
         times = [d.timestamp and to_microseconds(d.timestamp) for d in documents]
+        undated = [False] * len(documents)
         if self._is_replay or None in times:
             each = [self._arrives(d.timestamp is not None, d.arrival) for d in documents]
             for at, document in enumerate(documents):
                 if not self.dates_all_streams and is_undated(document, self._settings):
                     times[at] = each[at]
+                    undated[at] = True
             arrivals = pa.array(each, pa.int64())
         else:
             arrivals = self._arrives(True)
@@ -104,6 +108,7 @@ class Reception:
             arrivals_us([d.arrival for d in documents], now),
             trees_of([d.payload for d in documents]),
             time_forms=forms_of([d.timestamp for d in documents]),
+            undated=all(undated) or (any(undated) and pa.array(undated)),
         )
 
     def _receive_columns(self, documents: DocumentColumns, now_us: int) -> Arrived:
@@ -129,11 +134,13 @@ class Reception:
             column.chunk(0) if column.num_chunks == 1 else column.combine_chunks() for column in others
         )
         now_us = time.time_ns() // 1000
+        undated: pa.Array | bool = False
         if times.null_count:
             before = pa.scalar(self.clock.stamp(now_us, times.null_count) - 1, pa.int64())
             arrivals = pc.cumulative_sum(pc.is_null(times).cast(pa.int64()), start=before)
             if not self.dates_all_streams:
-                times = pc.if_else(are_undated(documents, self._settings.timestamps), arrivals, times).combine_chunks()
+                undated = are_undated(documents, self._settings.timestamps).combine_chunks()
+                times = pc.if_else(undated, arrivals, times)
         else:
             arrivals = self.clock.read(now_us)
         return Arrived(
@@ -145,6 +152,7 @@ class Reception:
             arrivals,
             now_us if own.null_count == len(own) else own.fill_null(now_us),
             time_forms=time_forms(documents),
+            undated=undated,
         )
 
 

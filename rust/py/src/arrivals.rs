@@ -8,7 +8,7 @@ use arrow_data::ArrayData;
 use arrow_pyarrow::PyArrowType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::PyInt;
+use pyo3::types::{PyBool, PyInt};
 use sardonyx_document::timestamps::{self, MOMENTS};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -80,6 +80,44 @@ impl Arrivals {
         }
         if each.len() != count {
             return Err(PyValueError::new_err(format!("{count} payloads and {} arrivals", each.len())));
+        }
+        Ok(each)
+    }
+}
+
+/// Which documents of a batch have only their arrival as their timestamp, as Python says it.
+pub(crate) enum Undated {
+    All(bool),
+    /// A boolean column.
+    Each(Chunks),
+}
+
+impl<'py> FromPyObject<'_, 'py> for Undated {
+    type Error = PyErr;
+
+    fn extract(given: Borrowed<'_, 'py, PyAny>) -> PyResult<Undated> {
+        if given.is_instance_of::<PyBool>() {
+            given.extract().map(Undated::All)
+        } else {
+            given.extract().map(Undated::Each)
+        }
+    }
+}
+
+impl Undated {
+    /// One flag for each of so many documents.
+    pub(crate) fn each(&self, count: usize) -> PyResult<Vec<bool>> {
+        let chunks = match self {
+            Undated::All(all) => return Ok(vec![*all; count]),
+            Undated::Each(Chunks(chunks)) => chunks,
+        };
+        let mut each = Vec::with_capacity(count);
+        for chunk in chunks {
+            let wrong = || PyTypeError::new_err(format!("undated must be boolean, not {}", chunk.data_type()));
+            each.extend(chunk.as_boolean_opt().ok_or_else(wrong)?.iter().map(Option::unwrap_or_default));
+        }
+        if each.len() != count {
+            return Err(PyValueError::new_err(format!("{count} payloads and {} flags in undated", each.len())));
         }
         Ok(each)
     }

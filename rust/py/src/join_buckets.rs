@@ -204,13 +204,13 @@ impl JoinPlan {
         };
         let fired = fired.map(read).transpose()?;
         work(py, || {
-            let watermarks = upgrade::watermarks(&self.plan, lateness_us, clock_us, watermarks.unwrap_or_default())
-                .map_err(malformed)?;
+            let watermarks =
+                upgrade::watermarks(&self.plan, lateness_us, clock_us, watermarks.unwrap_or_default(), fired.as_ref())
+                    .map_err(malformed)?;
             Ok(JoinTime { retention: Retention::new(&watermarks, fired.as_ref()), watermarks, fired })
         })
     }
 
-    #[allow(clippy::too_many_arguments)] // they are Python's
     fn route<'py>(
         &self,
         py: Python<'py>,
@@ -219,7 +219,6 @@ impl JoinPlan {
         buckets: NonZeroU32,
         arrival_us: i64,
         parcel_bytes: usize,
-        undated: bool,
     ) -> PyResult<Parcels<'py>> {
         let mut taken = 0;
         let rows = table.0.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
@@ -230,7 +229,6 @@ impl JoinPlan {
                 &settings.session.settings(),
                 buckets.get(),
                 parcel_bytes,
-                undated,
                 messages.inspect(|_| taken += 1),
             );
             let (Routed { parcels, clocks, refused }, mut errors) = (routed.map_err(malformed)?, ErrorTable::default());
@@ -250,7 +248,6 @@ impl JoinPlan {
         number: u32,
         buckets: NonZeroU32,
         arrival_us: i64,
-        refuses_undated: bool,
         time: &JoinTime,
         segments: Option<Vec<Py<JoinSegment>>>,
         inputs: Inputs,
@@ -269,7 +266,6 @@ impl JoinPlan {
             watermarks: time.watermarks.clone(),
             progress: progress_of(inputs),
             segments,
-            refuses_undated,
             fired: time.fired.clone(),
             advance: advance_us,
             has_clock,
@@ -337,12 +333,11 @@ impl JoinBucket {
                 Ok((outcome_tables(outcome, ErrorTable::default())?, marks))
             };
             let outcomes = [("unique", tables(chunk.unique)?), ("repeated", tables(chunk.repeated)?)];
-            Ok(Some((StringArray::from_iter(chunk.ids), chunk.undated, outcomes)))
+            Ok(Some((StringArray::from_iter(chunk.ids), outcomes)))
         })?;
-        let Some((ids, undated, outcomes)) = chunk else { return Ok(None) };
+        let Some((ids, outcomes)) = chunk else { return Ok(None) };
         let dict = PyDict::new(py);
         dict.set_item("document_ids", to_pyarrow(py, &ids)?)?;
-        dict.set_item("undated", undated)?;
         for (name, (tables, marks)) in outcomes {
             let outcome = outcome_dict(py, tables)?;
             for (column, lists) in marks {
@@ -358,6 +353,7 @@ impl JoinBucket {
         let dict = PyDict::new(py);
         dict.set_item("segment", buffer(py, summary.segment)?)?;
         dict.set_item("clock_us", summary.clock)?;
+        dict.set_item("lateness_us", summary.lateness)?;
         dict.set_item("watermarks", summary.watermarks)?;
         let tentative: Vec<u8> = summary.fired.iter().flat_map(|fired| fired.mark.to_le_bytes()).collect();
         dict.set_item("fired", summary.fired.map(FiredItems::from))?;

@@ -10,7 +10,7 @@ use self::declared_times::{DeclaredTime, timestamp_paths};
 use self::output::named_warnings;
 pub(crate) use self::output::{outcome_dict, outcome_tables};
 use self::with_filters::Matching;
-use crate::arrivals::{self, Arrivals};
+use crate::arrivals::{self, Arrivals, Undated};
 use crate::arrow::{Batches, Chunks, Row, rows, strings};
 use crate::errors::{Failed, Fields, arrow_error, malformed, work};
 use crate::index::{Index, View};
@@ -97,6 +97,7 @@ struct Columns {
     /// What `current-dateTime()` is in the results that they complete.
     now: Option<Arrivals>,
     trees: Option<Trees>,
+    undated: Undated,
 }
 
 impl Columns {
@@ -130,6 +131,7 @@ impl Columns {
             arrivals: None,
             now: None,
             trees: None,
+            undated: Undated::All(false),
         };
         let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
         let lengths = [
@@ -181,11 +183,20 @@ impl Columns {
         let times = self.times.iter().flat_map(|chunk| chunk.iter());
         let ids = self.ids.iter().flat_map(|chunk| chunk.iter());
         let arrivals = self.arrivals.as_ref().map(|own| own.each(rows.len())).transpose()?.unwrap_or_default();
+        let undated = self.undated.each(rows.len())?;
         let given = (0..).zip(rows).zip(ids.zip(times)).map(|((number, row), (id, time))| {
             let Row::Present(input) = *row else { return None };
             let arrival = arrivals.get(number as usize).copied().flatten().unwrap_or(i64::MAX);
             let form = self.forms.get(number as usize).copied().unwrap_or(TimeForm::Instant);
-            Some(InputDocument { number, input, id: id.or(default_id)?, time, form, arrival })
+            Some(InputDocument {
+                number,
+                input,
+                id: id.or(default_id)?,
+                time,
+                form,
+                is_undated: undated[number as usize],
+                arrival,
+            })
         });
         Ok(given.collect())
     }
@@ -208,7 +219,7 @@ impl Columns {
 impl JoinState {
     #[new]
     #[pyo3(signature = (*, lateness_us, ahead_us, state_bytes, memory_bytes, results, cost_limit, grace_us=0,
-                        ahead_us_by_stream=None, declared_times=Vec::new(), time_zones=Vec::new()))]
+                        hold_timeout_us=0, ahead_us_by_stream=None, declared_times=Vec::new(), time_zones=Vec::new()))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn new(
         py: Python<'_>,
@@ -219,6 +230,7 @@ impl JoinState {
         results: bool,
         cost_limit: u64,
         grace_us: i64,
+        hold_timeout_us: i64,
         ahead_us_by_stream: Option<BTreeMap<String, i64>>,
         declared_times: Vec<DeclaredTime<'_>>,
         time_zones: Vec<(Option<String>, TimeZone)>,
@@ -227,6 +239,7 @@ impl JoinState {
         let ahead_us_by_stream = ahead_us_by_stream.unwrap_or_default();
         let settings = Settings {
             lateness_us,
+            hold_timeout_us,
             grace_us,
             has_clock: false,
             ahead_us,
@@ -243,7 +256,8 @@ impl JoinState {
     /// Publishes documents; each is a batch of its own unless they are published `together`. With `matching`,
     /// filters and transformations are asked in the same parse.
     #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, together=false, threads=1,
-                        arrivals_us=None, now_us=None, trees=None, matching=None, time_forms=None))]
+                        arrivals_us=None, now_us=None, trees=None, undated=Undated::All(false), matching=None,
+                        time_forms=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn publish<'py>(
         &self,
@@ -259,11 +273,12 @@ impl JoinState {
         arrivals_us: Option<Arrivals>,
         now_us: Option<Arrivals>,
         trees: Option<Trees>,
+        undated: Undated,
         matching: Option<Matching>,
         time_forms: Option<Chunks>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
-        let columns = Columns { arrivals: arrivals_us, now: now_us, trees, ..columns };
+        let columns = Columns { arrivals: arrivals_us, now: now_us, trees, undated, ..columns };
         let how =
             BatchOptions { together, output: OutputOptions { counts_only: false, output_bytes: index.output_bytes() } };
         let (view, tables, matched) = work(py, || {
@@ -399,7 +414,8 @@ impl JoinState {
         stream_sets: Option<Vec<u64>>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let (held, only) = (held.unwrap_or_default(), stream_sets.map(time::sorted));
-        let reach = FiringScope::Advance { time: time_us, held: &held, only: only.as_deref() };
+        let reach =
+            FiringScope::Advance { time: time_us, held: &held, only: only.as_deref(), is_by_clock: only.is_some() };
         self.advanced(py, index, reach, now_us, limit.unwrap_or(usize::MAX))
     }
 
@@ -434,7 +450,16 @@ impl JoinState {
         Ok(all
             .into_iter()
             .map(|set| {
-                (set.id, set.streams, set.clock, set.watermark, set.next_deadline, set.has_absences, set.has_only_dates)
+                (
+                    set.id,
+                    set.streams,
+                    set.clock,
+                    set.watermark,
+                    set.next_deadline,
+                    set.has_absences,
+                    set.has_only_dates,
+                    set.lateness,
+                )
             })
             .collect())
     }
@@ -520,7 +545,10 @@ impl JoinState {
     fn due_before(&self, py: Python<'_>, time_us: i64, most: usize, stream_sets: Option<Vec<u64>>) -> PyResult<usize> {
         let only = stream_sets.map(time::sorted);
         work(py, || {
-            Ok(self.session.due_within(FiringScope::Advance { time: time_us, held: &[], only: only.as_deref() }, most))
+            Ok(self.session.due_within(
+                FiringScope::Advance { time: time_us, held: &[], only: only.as_deref(), is_by_clock: only.is_some() },
+                most,
+            ))
         })
     }
 
@@ -562,6 +590,12 @@ impl JoinState {
     #[getter]
     fn clock_us(&self) -> Option<i64> {
         self.session.statistics().clock
+    }
+
+    /// The lateness that applies to all streams together, in microseconds.
+    #[getter]
+    fn lateness_us(&self) -> i64 {
+        self.session.statistics().lateness
     }
 
     /// The earliest due time in microseconds; None if nothing is pending.
@@ -656,6 +690,7 @@ pub(crate) struct WitnessRows {
     ids: StringArray,
     streams: StringArray,
     times: Int64Array,
+    undated: Vec<bool>,
     witnesses: LargeBinaryArray,
 }
 
@@ -672,7 +707,9 @@ impl WitnessRows {
             }
             Err(PyTypeError::new_err(format!("column {name:?} must be {kind}, not {}", column.data_type())))
         };
+        let undated = batch.column_by_name("undated").map(|column| Undated::Each(Chunks(vec![column.clone()])));
         Ok(WitnessRows {
+            undated: undated.unwrap_or(Undated::All(false)).each(batch.num_rows())?,
             documents: typed("document", DataType::UInt32)?.as_primitive::<UInt32Type>().clone(),
             ids: strings(column("document_id")?, "document_id")?,
             streams: strings(column("stream")?, "stream")?,
@@ -689,7 +726,10 @@ impl WitnessRows {
         (0..self.documents.len()).map(move |row| {
             let stream = self.streams.is_valid(row).then(|| self.streams.value(row));
             let (number, id, time) = (self.documents.value(row), self.ids.value(row), self.times.value(row));
-            decode_document(population, number, stream, id, time, arrival, self.witnesses.value(row))
+            let mut document =
+                decode_document(population, number, stream, id, time, arrival, self.witnesses.value(row))?;
+            document.is_undated = self.undated[row];
+            Ok(document)
         })
     }
 }

@@ -76,7 +76,7 @@ pub struct FiringProgress {
 
 impl FiringProgress {
     /// How far a stream set has fired; `None` for a new stream set.
-    pub(super) fn of(&self, set: StreamSetId) -> Option<FiredUntil> {
+    pub(crate) fn of(&self, set: StreamSetId) -> Option<FiredUntil> {
         self.sets.binary_search_by_key(&set, |(id, _)| *id).ok().map(|position| self.sets[position].1)
     }
 }
@@ -90,6 +90,8 @@ pub(super) type PartitionKey = Option<u64>;
 pub(super) struct Alarms {
     /// For each stream set, the watermark before which deadlines are not evaluated again.
     pub(super) done: Map<StreamSetId, i64>,
+    /// Later times whose deadlines are not evaluated again either (`Watermarks::passed`).
+    pub(super) passed: Map<StreamSetId, Range<i64>>,
     /// The alarms without a stream set before this time have rung.
     pub(super) rung: i64,
     /// For each stream set, the time before which its alarms have rung.
@@ -112,6 +114,16 @@ pub(super) struct Alarms {
 impl Alarms {
     pub(super) fn done(&self, set: StreamSetId) -> i64 {
         self.done.get(&set).copied().unwrap_or(i64::MIN)
+    }
+
+    /// The time before which the deadlines of a document with this timestamp are not evaluated again.
+    pub(super) fn done_after(&self, set: StreamSetId, time: i64) -> i64 {
+        let passed = self.passed.get(&set).filter(|passed| passed.start <= time);
+        passed.map_or(i64::MIN, |passed| passed.end).max(self.done(set))
+    }
+
+    pub(super) fn is_done(&self, set: StreamSetId, due: i64) -> bool {
+        due < self.done_after(set, due)
     }
 
     pub(super) fn rung_of(&self, set: StreamSetId) -> i64 {
@@ -197,7 +209,7 @@ pub(super) fn failure_id(failure: &Failure) -> [u8; 16] {
 
 impl Shard {
     pub(super) fn evaluates(&self, set: StreamSetId, key: u64, due: i64) -> bool {
-        due >= self.alarms.done(set) && self.is_loaded(Some(key))
+        !self.alarms.is_done(set, due) && self.is_loaded(Some(key))
     }
 
     pub(super) fn is_loaded(&self, key: PartitionKey) -> bool {
@@ -231,7 +243,7 @@ impl Shard {
         }
         for (_, notification) in &outcome.notifications {
             let Some(set) = set_of(&notification.subscription_id).and_then(|id| watermarks.set(id)) else { continue };
-            if watermarks.target(set).is_none_or(|target| notification.content.time >= target) {
+            if set.target().is_none_or(|target| notification.content.time >= watermarks.settled_at(set, target)) {
                 self.record_emitted(notification.notification_id, set.id, notification.content.time);
             }
         }
@@ -272,6 +284,13 @@ impl Shard {
             }
         }
         keys
+    }
+
+    /// Returns the keys of the alarms within some times of a stream set, which will ring all the same.
+    pub(super) fn keys_due_within(&self, set: StreamSetId, times: &Range<i64>) -> Vec<PartitionKey> {
+        let segments = self.segments.iter().filter(|_| !times.is_empty());
+        let alarms = segments.flat_map(|segment| segment.alarms(times.clone())).map(read_alarm);
+        alarms.filter(|(_, own)| own.is_none_or(|own| own == set)).map(|(key, _)| key).collect()
     }
 
     /// The first open deadline of each loaded key and stream set.

@@ -30,8 +30,6 @@ pub struct BatchInput {
     pub progress: Vec<Progress>,
     /// The stored state of a stream. `None` for a table, whose state expires as its documents are joined.
     pub segments: Option<Vec<Segment>>,
-    /// Whether documents that were routed as undated are refused, and not joined at the time of their arrival.
-    pub refuses_undated: bool,
     /// [`BatchSummary::fired`] of the previous batch.
     pub fired: Option<FiringProgress>,
     /// After the documents, the timers of all stream sets that are due before this time fire. With `None`, a table
@@ -65,16 +63,14 @@ pub struct Chunk {
     pub ids: Vec<Option<Arc<str>>>,
     /// The mark for each document number.
     pub(super) marks: Vec<u64>,
-    /// The numbers of the documents that were refused as undated.
-    pub undated: Vec<u32>,
     /// Output that no other bucket has.
     pub unique: MarkedOutcome,
     /// Output that other buckets may have too, and that the runner must deduplicate.
     pub repeated: MarkedOutcome,
 }
 
-/// A stream set, its largest timestamp, and a time before which none of its deadlines is due.
-pub type StreamSetTimes = (StreamSetId, Option<i64>, Option<i64>);
+/// A stream set, its largest timestamp, a time before which an advance fires none of its deadlines, and its lateness.
+pub type StreamSetTimes = (StreamSetId, Option<i64>, Option<i64>, i64);
 
 /// The new state and the statistics of a finished batch. Each document is counted in only one bucket.
 #[derive(Debug, Default)]
@@ -83,6 +79,8 @@ pub struct BatchSummary {
     pub segment: Option<Vec<u8>>,
     /// The largest timestamp so far, equal in all buckets.
     pub clock: Option<i64>,
+    /// The lateness that applies to all streams together.
+    pub lateness: i64,
     /// The watermarks as bytes, equal in all buckets.
     pub watermarks: Vec<u8>,
     /// How far the deadlines of a stream have fired; `None` if no query has any.

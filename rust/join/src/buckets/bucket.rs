@@ -8,7 +8,7 @@
 //!
 //! `marks.rs` explains marks, and `alarms.rs` explains alarms and the tentative mark.
 
-use super::alarms::{FiredUntil, FiringProgress};
+use super::alarms::{FiredUntil, FiringProgress, PartitionKey};
 use super::batch::{BatchInput, BatchSummary, Chunk};
 use super::floors::Floors;
 use super::marks::Marks;
@@ -29,6 +29,7 @@ use crate::engine::publish::OutputOptions;
 use crate::engine::saved::witnesses::decode_witnesses;
 use crate::operators::quiet::UnstoredResults;
 use crate::operators::totals::losses::LossAliases;
+use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::{ArrivedDocument, digests_differ};
@@ -36,6 +37,7 @@ use crate::state::partition::FIRST_NEW_SERIAL;
 use crate::state::results::failure::FailureReason;
 use crate::state::settings::Settings;
 use crate::state::tuples::deferred::UnstoredPairs;
+use crate::time::clocks::TimeOrigin;
 use crate::time::watermarks::{StreamSetTime, Watermarks};
 use sardonyx_index::bytes::{Read, Reader};
 use std::collections::VecDeque;
@@ -55,6 +57,8 @@ enum BucketStep {
     Documents,
     /// Loads the keys whose alarms are before the given time of their stream set.
     RingAlarms(Vec<(StreamSetId, i64)>),
+    /// The same for times of arrival, which mean an earlier time to the dated documents of a stream set that lags.
+    RingByClock(Vec<(StreamSetId, i64)>),
     Fire(FiringScope<'static>),
     /// Fires the timers of one stream set before a time.
     Advance(StreamSetId, i64),
@@ -84,7 +88,8 @@ pub struct Bucket {
     void: Vec<u64>,
     is_serial: bool,
     is_table: bool,
-    refuses_undated: bool,
+    /// The time up to which the documents of a table fire timers.
+    table_end: Option<i64>,
     /// The encoded identity and the content hash of the last document that was joined.
     last_joined: (Vec<u8>, u64),
     /// The encoded identity of the last document that was not late, and the digest of its first copy.
@@ -109,7 +114,7 @@ impl Bucket {
     /// If the parcels are malformed.
     pub fn new(plan: Arc<PartitionPlan>, settings: Settings, batch: BatchInput, parcels: SharedBytes) -> Read<Bucket> {
         let BatchInput { number, buckets, arrival, output_bytes, watermarks, progress, segments, .. } = batch;
-        let BatchInput { refuses_undated, fired, advance, has_clock, mut advances, void, .. } = batch;
+        let BatchInput { mut fired, advance, has_clock, mut advances, void, .. } = batch;
         let (mut engine, is_table) = (Engine::new(settings), segments.is_none());
         engine.state.partition =
             Some(Box::new(Shard::new(plan.clone(), &engine.state.settings, number, buckets, segments)));
@@ -131,7 +136,7 @@ impl Bucket {
             let entry = ParcelEntry::read(&mut reader)?;
             if entry.flags & CLOCK == 0 {
                 pending.push((entry.document.0, offset));
-            } else if !refuses_undated || entry.flags & UNDATED == 0 {
+            } else {
                 clocks.push(entry);
             }
         }
@@ -144,15 +149,27 @@ impl Bucket {
             }
         }
         let loaded_dates = load_dates(&mut engine.state);
-        let clock_of = |entry: &ParcelEntry<'_>| engine.state.effective_times(entry.document.0, arrival).1;
-        let clocks: Vec<_> = clocks.iter().map(|entry| (clock_of(entry), entry.document.1)).collect();
-        for (clock, stream) in &clocks {
+        let clocks = clocks.iter().map(|entry| {
+            let origin = if entry.flags & UNDATED == 0 { TimeOrigin::Stated { arrival } } else { TimeOrigin::Arrival };
+            (engine.state.effective_times(entry.document.0, arrival).1, entry.document.1, origin)
+        });
+        let mut clocks: Vec<_> = clocks.collect();
+        clocks.sort_unstable();
+        // A table ends with its last dated document, so that an undated row fires no deadline.
+        let last_dated = clocks.iter().rfind(|(.., origin)| *origin != TimeOrigin::Arrival);
+        let table_end = last_dated.or(clocks.last()).map(|(clock, ..)| *clock).filter(|_| is_table);
+        for (clock, stream, origin) in &clocks {
             let slot = engine.state.watermarks.register_stream(*stream);
+            if *origin != TimeOrigin::Arrival && engine.state.watermarks.expect_dated(slot, *clock) {
+                // The floors may lie above the dated documents.
+                fired.iter_mut().for_each(|fired| fired.epoch = xxh3_64_with_seed(&arrival.to_le_bytes(), fired.epoch));
+            }
             engine.state.watermarks.record_beginning(slot, *clock, plan.version);
         }
         engine.state.watermarks.beginnings.retain(plan.cohorts.iter().copied());
         engine.state.seen.newest_since = Some((plan.version, plan.newest_since));
-        let (after, shared_limit) = watermarks_after(&engine.state.watermarks, clocks, is_table);
+        engine.state.watermarks.refuse_passed_times(plan.population());
+        let (after, shared_limit) = watermarks_after(&engine.state, plan.population(), &clocks, table_end);
         let shared_limit = shared_limit.filter(|_| !engine.state.settings.has_clock);
         advances
             .retain(|(set, clock, _)| !shares_time && after.set(*set).and_then(StreamSetTime::clock) == Some(*clock));
@@ -161,7 +178,12 @@ impl Bucket {
             run.sort_by_cached_key(|(_, offset)| ParcelEntry::read(&mut Reader::new(&bytes[*offset..])).ok());
         }
         let output = OutputOptions { counts_only: false, output_bytes };
-        let summary = BatchSummary { clock: after.clock(), watermarks: after.save().bytes, ..BatchSummary::default() };
+        let summary = BatchSummary {
+            clock: after.clock(),
+            lateness: after.overall_lateness(),
+            watermarks: after.save().bytes,
+            ..BatchSummary::default()
+        };
         let (pending, is_serial) = (pending.into_iter(), number == buckets);
         let (last_joined, first_copy) = Default::default();
         let mut bucket = Bucket {
@@ -175,7 +197,7 @@ impl Bucket {
             void,
             is_serial,
             is_table,
-            refuses_undated,
+            table_end,
             last_joined,
             first_copy,
             loaded_dates,
@@ -183,8 +205,8 @@ impl Bucket {
             output,
             summary,
         };
-        if let Some(clock) = bucket.summary.clock.filter(|_| bucket.plan.population().has_deadlines()) {
-            bucket.plan_time(fired.as_ref(), shared_limit, advance.or(is_table.then_some(clock + 1)));
+        if bucket.summary.clock.is_some() && bucket.plan.population().has_deadlines() {
+            bucket.plan_time(fired.as_ref(), shared_limit, advance.or(table_end.map(|end| end + 1)));
             bucket.plan_advances(&advances);
         }
         Ok(bucket)
@@ -196,21 +218,24 @@ impl Bucket {
         let (before, plan) = (&self.engine.state.watermarks, self.plan.clone());
         let voided = fired.filter(|fired| self.void.binary_search(&fired.mark).is_ok());
         // By stream set: from where this batch fires, and where the batch before should have ended.
-        let (mut from, mut done) = (Map::default(), Map::default());
+        let (mut from, mut done, mut passed) = (Map::default(), Map::default(), Map::default());
         for set in before.sets().iter().map(|set| set.id) {
-            let (until, watermark) = (fired.and_then(|fired| fired.of(set)), before.watermark(set));
-            // The watermark goes back if the lateness grows, but partners that have expired do not return.
-            let reached = until.map(|until| until.done.min(before.time(set)));
-            done.insert(set, reached.map_or(watermark, |reached| reached.max(watermark)));
-            from.insert(
-                set,
-                until.filter(|_| voided.is_some()).map(|until| until.certain).or(reached).unwrap_or(watermark),
-            );
+            let (until, settled) = (fired.and_then(|fired| fired.of(set)), before.settled(set));
+            let certain = until.filter(|_| voided.is_some()).map(|until| until.certain);
+            done.insert(set, settled);
+            from.insert(set, certain.or(until.map(|until| until.done)).map_or(settled, |from| from.min(settled)));
+            let times = before.passed(set);
+            if settled < times.end {
+                passed.insert(
+                    set,
+                    times.start..certain.filter(|time| *time > settled).unwrap_or(i64::MAX).min(times.end),
+                );
+            }
         }
         let (epoch, rung) = fired.map_or((0, i64::MIN), |fired| (fired.epoch, fired.rung));
         if !self.is_table {
             let until = |set| FiredUntil {
-                done: self.final_watermarks.watermark(set).max(done[&set]),
+                done: self.final_watermarks.settled(set).max(done[&set]),
                 certain: done[&set],
                 rung: i64::MIN,
             };
@@ -221,10 +246,11 @@ impl Bucket {
         let shard = self.shard();
         (shard.alarms.done, shard.alarms.rung, shard.floors) =
             (from.clone(), rung, Floors::new(epoch, plan.population()));
+        shard.alarms.passed = passed;
         shard.alarms.rung_by_set =
             fired.iter().flat_map(|fired| &fired.sets).map(|(set, until)| (*set, until.rung)).collect();
         self.engine.load_possible_losses();
-        // The batch before has left deadlines if it had a void mark, or a larger lateness.
+        // The batch before has left deadlines if it had a void mark.
         if voided.is_some() || from != done {
             self.resumed = Some(self.engine.state.watermarks.clone());
             self.engine.state.watermarks.rewind(|set| from[&set]);
@@ -243,24 +269,36 @@ impl Bucket {
         }
         self.steps.extend((!self.is_table).then_some(BucketStep::Tentative));
         let ring = ring_for_targets(&self.final_watermarks, |set| self.final_watermarks.watermark(set), shared_limit);
-        self.steps.extend([ring, BucketStep::SetTargets, BucketStep::Fire(FiringScope::Targets { shared_limit })]);
+        let lagging = self.final_watermarks.lagging();
+        let arrived = lagging
+            .map(|(set, lag)| (set.id, lag.arrived_until.max(shared_limit.unwrap_or(i64::MIN)).saturating_add(1)));
+        self.steps.extend([ring, BucketStep::RingByClock(arrived.collect()), BucketStep::SetTargets]);
+        self.steps.push_back(BucketStep::Fire(FiringScope::Targets { shared_limit }));
         if let Some(time) = advance {
-            let ends = self
-                .final_watermarks
-                .sets()
-                .iter()
-                .map(|set| (set.id, time.min(self.final_watermarks.held_at(set))))
-                .collect();
-            self.steps.extend([BucketStep::RingAlarms(ends), BucketStep::Fire(FiringScope::advance(time))]);
+            let ends = self.final_watermarks.sets().iter().map(|set| (set.id, time)).collect();
+            let scope = FiringScope::Advance { time, held: &[], only: None, is_by_clock: !self.is_table };
+            self.steps.extend([BucketStep::RingByClock(ends), BucketStep::Fire(scope)]);
         }
     }
 
     fn plan_advances(&mut self, advances: &[(StreamSetId, i64, i64)]) {
-        let held_at =
-            |id: StreamSetId| self.final_watermarks.set(id).map_or(i64::MIN, |set| self.final_watermarks.held_at(set));
-        let ends = advances.iter().copied().map(|(set, _, time)| (set, time.min(held_at(set)))).collect();
-        self.steps.push_back(BucketStep::RingAlarms(ends));
+        self.steps.push_back(BucketStep::RingByClock(advances.iter().map(|(set, _, time)| (*set, *time)).collect()));
         self.steps.extend(advances.iter().copied().map(|(set, _, time)| BucketStep::Advance(set, time)));
+    }
+
+    /// Rings the alarms that an advance of stream sets to these times of arrival can fire, and returns their keys.
+    fn ring_by_clock(&mut self, times: &[(StreamSetId, i64)]) -> Vec<PartitionKey> {
+        let shard = shard_of(&mut self.engine.state.partition);
+        let (mut ends, mut keys) = (Vec::new(), Vec::new());
+        for (set, time) in times.iter().filter_map(|(id, time)| Some((self.final_watermarks.set(*id)?, *time))) {
+            let (lag, held_at) = (self.final_watermarks.lag(set), self.final_watermarks.held_at(set));
+            ends.push((set.id, time.saturating_sub(lag.map_or(0, |lag| lag.length)).min(held_at)));
+            if let Some(lag) = lag {
+                keys.append(&mut shard.keys_due_within(set.id, &(lag.undated_from..time.min(held_at))));
+            }
+        }
+        keys.append(&mut shard.ring_alarms(&ends));
+        keys
     }
 
     fn fired_until(&self) -> impl Iterator<Item = (StreamSetId, FiredUntil)> {
@@ -284,15 +322,17 @@ impl Bucket {
                     let keys = self.shard().ring_alarms(&ends);
                     self.engine.load_keys(population, keys);
                 }
+                BucketStep::RingByClock(times) => {
+                    let keys = self.ring_by_clock(&times);
+                    self.engine.load_keys(population, keys);
+                }
                 BucketStep::Fire(scope) => bytes += self.fire(scope, BucketStep::Fire(scope), &mut chunk),
                 BucketStep::Advance(set, time) => {
                     let only = [set];
-                    let scope = FiringScope::Advance { time, held: &[], only: Some(&only[..]) };
+                    let scope = FiringScope::Advance { time, held: &[], only: Some(&only[..]), is_by_clock: true };
                     bytes += self.fire(scope, BucketStep::Advance(set, time), &mut chunk);
                 }
-                BucketStep::SetTargets => {
-                    self.engine.state.watermarks.force_targets(|set| self.final_watermarks.watermark(set))
-                }
+                BucketStep::SetTargets => self.engine.state.watermarks.aim_at(&self.final_watermarks),
                 BucketStep::Expire => self.engine.move_watermarks(population),
                 BucketStep::Resume => {
                     self.resumed.take().into_iter().for_each(|before| self.engine.state.watermarks.return_to(before));
@@ -326,8 +366,8 @@ impl Bucket {
         let entry = ParcelEntry::read(&mut Reader::new(&(*parcels).as_ref()[offset..]))?;
         let mut outcome = self.join(&entry, chunk)?;
         self.drop_repeated_results(&mut outcome);
-        let expires = self.is_table && self.pending.len().is_multiple_of(EXPIRY_DOCUMENTS);
-        if let Some(largest) = self.summary.clock.filter(|_| expires && time > i64::MIN) {
+        let expires = self.pending.len().is_multiple_of(EXPIRY_DOCUMENTS) && time > i64::MIN;
+        if let Some(largest) = self.table_end.filter(|_| expires) {
             self.engine.state.watermarks.observe_everywhere(time.min(largest).min(self.arrival - 1));
             self.engine.state.watermarks.choose_targets();
             self.steps.push_front(BucketStep::Expire);
@@ -368,7 +408,8 @@ impl Bucket {
         let end = match scope {
             FiringScope::Advance { time, .. } => Some(time),
             FiringScope::Targets { shared_limit } => {
-                watermarks.moving().map(|set| watermarks.target(set)).fold(shared_limit, Option::max)
+                let arrived = watermarks.lagging().map(|(_, lag)| Some(lag.arrived_until));
+                watermarks.moving().map(StreamSetTime::target).chain(arrived).fold(shared_limit, Option::max)
             }
         };
         shard_of(partition).record_outcome(&mut outcome, watermarks, end.unwrap_or(i64::MIN));
@@ -399,7 +440,7 @@ impl Bucket {
         shard_of(&mut self.engine.state.partition)
     }
 
-    /// Adds a document to the chunk, and joins it unless it is undated or a duplicate.
+    /// Adds a document to the chunk, and joins it unless it is a duplicate.
     fn join(&mut self, entry: &ParcelEntry<'_>, chunk: &mut Chunk) -> Read<Outcome> {
         let (time, stream) = (self.engine.state.effective_times(entry.document.0, self.arrival).0, entry.document.1);
         let (number, id) = (chunk.ids.len() as u32, Arc::<str>::from(entry.document.2));
@@ -408,10 +449,6 @@ impl Bucket {
         chunk.ids.push(Some(id.clone()));
         chunk.marks.push(mark);
         let (reports, mut outcome) = (entry.flags & HOME != 0, Outcome::default());
-        if self.refuses_undated && entry.flags & UNDATED != 0 {
-            chunk.undated.extend(reports.then_some(number));
-            return Ok(outcome);
-        }
         let ambiguity = ambiguity_of(self.plan.population(), &self.engine.state, entry);
         if entry.form.is_refused() || ambiguity.is_some() {
             let population = self.plan.population_of(self.is_serial);
@@ -543,9 +580,17 @@ impl Bucket {
             shard.flush(&engine.state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
             summary.segment = builder.finish();
         }
+        for (set, lag) in after.lagging() {
+            // Only the first deadline is known, so one of an undated document may follow at any time.
+            let first_undated = |due: i64| due.max(lag.undated_from).max(lag.arrived_until.min(after.held_at(set)));
+            next.entry(set.id).and_modify(|due| *due = first_undated(*due).min(due.saturating_add(lag.length)));
+        }
         summary.next_deadline = next.values().copied().min();
         if engine.state.settings.has_clock {
-            let times = after.sets().iter().map(|set| (set.id, set.clock(), next.get(&set.id).copied()));
+            let times = after
+                .sets()
+                .iter()
+                .map(|set| (set.id, set.clock(), next.get(&set.id).copied(), after.lateness_of(set)));
             summary.stream_sets = Some(times.collect());
         }
         summary.loaded = shard.loaded.len() as u64;
@@ -556,24 +601,26 @@ impl Bucket {
     }
 }
 
-/// Returns the watermarks after a batch with these largest timestamps of streams, and the time up to which that batch
+/// Returns the watermarks after a batch with these sorted timestamps of streams, and the time up to which that batch
 /// fires the timers of all stream sets. A table is joined in the order of its timestamps, so its streams share one
 /// time.
 fn watermarks_after(
-    before: &Watermarks,
-    mut clocks: Vec<(i64, Option<&str>)>,
-    is_table: bool,
+    state: &State,
+    population: &Population,
+    clocks: &[(i64, Option<&str>, TimeOrigin)],
+    table_end: Option<i64>,
 ) -> (Watermarks, Option<i64>) {
-    let mut after = before.clone();
-    clocks.sort_unstable();
-    let Some((latest, _)) = clocks.last().copied() else { return (after, None) };
-    for (clock, stream) in clocks {
+    let mut after = state.watermarks.clone();
+    after.measure_windows(population);
+    let Some(latest) = table_end.or(clocks.last().map(|(clock, ..)| *clock)) else { return (after, None) };
+    for (clock, stream, origin) in clocks.iter().copied().filter(|(clock, ..)| *clock <= latest) {
         let slot = after.register_stream(stream);
-        after.observe(slot, clock);
+        after.observe(slot, clock, origin);
     }
-    if is_table {
+    if table_end.is_some() {
         after.observe_everywhere(latest);
     }
+    after.end_lags(population, Some(state.settings.hold_timeout_us));
     let moved = after.choose_targets();
     after.commit(|_, _| None);
     let shared_limit = after.shared_firing_limit(latest, moved);
@@ -587,7 +634,9 @@ fn ring_for_targets(
     shared_limit: Option<i64>,
 ) -> BucketStep {
     let end = |set: &StreamSetTime| {
-        let shared = shared_limit.map_or(i64::MIN, |watermark| watermark.min(watermarks.held_at(set)));
+        let shared = shared_limit
+            .filter(|_| watermarks.lag(set).is_none())
+            .map_or(i64::MIN, |watermark| watermark.min(watermarks.held_at(set)));
         target(set.id).max(shared).saturating_add(1)
     };
     BucketStep::RingAlarms(watermarks.sets().iter().map(|set| (set.id, end(set))).collect())

@@ -131,7 +131,7 @@ impl Partition for Shard {
     }
 
     fn shortest_open_window(&self, set: StreamSetId, time: i64) -> i64 {
-        self.alarms.done(set).saturating_sub(time).max(0)
+        self.alarms.done_after(set, time).saturating_sub(time).max(0)
     }
 
     fn decides(
@@ -142,7 +142,7 @@ impl Partition for Shard {
         due: i64,
     ) -> bool {
         let set = self.plan.population().queries()[query].stream_set;
-        let Some(key) = key else { return due >= self.alarms.done(set) };
+        let Some(key) = key else { return !self.alarms.is_done(set, due) };
         let is_owned =
             |positions: &Vec<usize>| self.has_key(key_hash(positions.iter().map(|position| key[*position]), values));
         let partitions = self.plan.key_plan(self.is_serial()).partitions.get(&(query, is_intermediate));
@@ -221,7 +221,7 @@ impl Partition for Shard {
     }
 
     fn has_fired(&self, id: &[u8; 16], set: StreamSetId, due: i64) -> bool {
-        due < self.alarms.done(set) || self.is_emitted(id)
+        self.alarms.is_done(set, due) || self.is_emitted(id)
     }
 
     fn record_emitted(&mut self, id: [u8; 16], set: StreamSetId, until: i64) {

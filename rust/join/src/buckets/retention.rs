@@ -44,7 +44,7 @@ impl Retention {
         let (mut by_set, mut by_stream, mut lowest) = (Map::default(), Map::default(), None::<i64>);
         for set in watermarks.sets() {
             let certain = fired.and_then(|fired| fired.of(set.id)).map_or(i64::MAX, |until| until.certain);
-            let from = watermarks.watermark(set.id).min(certain);
+            let from = watermarks.settled(set.id).min(certain);
             by_set.insert(set.id, from);
             for stream in watermarks.streams(set) {
                 by_stream

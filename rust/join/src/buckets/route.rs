@@ -24,7 +24,7 @@ use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// The document's row had no timestamp, so it has the time of its arrival.
+/// The document's timestamp is only the time of its arrival.
 pub(super) const UNDATED: u8 = 1;
 /// This is the home bucket, which gets all duplicates of the document. It counts the document, reports it if it is
 /// late, and runs the queries of one block.
@@ -122,8 +122,7 @@ pub struct Routed {
     pub refused: Vec<(u32, Refusal)>,
 }
 
-/// Routes documents until one parcel has `parcel_bytes`, or all together have `MAX_ROUTED_BYTES`. `undated` says that
-/// the documents have their arrival as their timestamp.
+/// Routes documents until one parcel has `parcel_bytes`, or all together have `MAX_ROUTED_BYTES`.
 ///
 /// # Errors
 /// The first error among `documents`.
@@ -132,24 +131,25 @@ pub fn route<'m>(
     settings: &Settings,
     buckets: u32,
     parcel_bytes: usize,
-    undated: bool,
     documents: impl IntoIterator<Item = Read<ExtractedDocument<'m>>>,
 ) -> Read<Routed> {
     let mut parcels: Vec<Writer> = (0..=buckets).map(|_| Writer::default()).collect();
     let (mut refused, mut targets, mut scratch) = (Vec::new(), Vec::new(), Writer::default());
-    let (mut spans, undated) = (Vec::new(), UNDATED * u8::from(undated));
+    let mut spans = Vec::new();
     // A timestamp that equals the arrival gets a separate clock, because `effective_times` may still move it.
     let (mut extremes, mut sources) =
-        (BTreeMap::<(Option<&str>, bool, TimeForm, StreamSetIds), (i64, i64)>::new(), Writer::default());
+        (BTreeMap::<(Option<&str>, bool, u8, TimeForm, StreamSetIds), (i64, i64)>::new(), Writer::default());
     let (mut total, mut largest) = (0, 0);
     for extracted in documents {
         let mut extracted = extracted?;
         refused.extend(check_timestamp(settings, &mut extracted).map(|refusal| (extracted.number, refusal)));
-        let ExtractedDocument { number, stream, id, time, arrival, digest, witnesses, .. } = extracted;
+        let ExtractedDocument { number, stream, id, time, is_undated, arrival, digest, witnesses, .. } = extracted;
+        let undated = UNDATED * u8::from(is_undated);
         let form = witnesses.form;
         if !form.is_refused() {
             let sets = sets_reading(plan.population(), sources_of(plan.population(), &witnesses));
-            let (earliest, latest) = extremes.entry((stream, time == arrival, form, sets)).or_insert((time, time));
+            let (earliest, latest) =
+                extremes.entry((stream, time == arrival, undated, form, sets)).or_insert((time, time));
             (*earliest, *latest) = (time.min(*earliest), time.max(*latest));
         } else if witnesses.tuples.is_empty() || !plan.population().has_deadlines() {
             continue;
@@ -203,7 +203,7 @@ pub fn route<'m>(
             break;
         }
     }
-    let clocks = extremes.into_iter().flat_map(|((stream, is_arrival, form, sets), (earliest, latest))| {
+    let clocks = extremes.into_iter().flat_map(|((stream, is_arrival, undated, form, sets), (earliest, latest))| {
         let sources = &Vec::from_iter(sets.into_iter().flat_map(u64::to_le_bytes));
         [("earliest", earliest, -earliest), ("latest", latest, latest)].map(|(end, time, rank)| {
             let (mut entry, mut key) = (Writer::default(), Writer::default());

@@ -17,6 +17,7 @@ impl Engine {
         if !self.state.watermarks.is_synced_with(population.stream_sets()) {
             self.change_stream_sets(population);
         }
+        self.state.watermarks.measure_windows(population);
     }
 
     fn change_stream_sets(&mut self, population: &Population) {

@@ -14,6 +14,7 @@ use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::results::query_result::{PendingResult, Uncertainty};
 use crate::state::results::reported_absence::ReportedAbsence;
+use crate::time::mixed::Lag;
 use crate::time::pauses::Outages;
 use crate::time::timers::{FiringLimit, Timer, TimerTask};
 use crate::time::watermarks::StreamSetTime;
@@ -34,13 +35,15 @@ pub enum FiringScope<'a> {
         held: &'a [String],
         /// Restricts the advance to these stream sets, which are sorted.
         only: Option<&'a [StreamSetId]>,
+        /// Whether the time comes from a runner's clock. Dated documents that lag are then given their lag.
+        is_by_clock: bool,
     },
 }
 
 impl FiringScope<'_> {
     /// An advance of all stream sets.
     pub(crate) fn advance(time: i64) -> FiringScope<'static> {
-        FiringScope::Advance { time, held: &[], only: None }
+        FiringScope::Advance { time, held: &[], only: None, is_by_clock: false }
     }
 }
 
@@ -69,6 +72,9 @@ pub(crate) struct DueTimer {
 /// Fires the due timers, including those that their results set, without moving a watermark. Each timer has the budget
 /// of a document. At one due time, the publishers of a stream fire before its readers.
 pub(crate) fn fire_timers(population: &Population, engine: &mut Engine, run: TimerRun<'_>) -> Outcome {
+    if let FiringScope::Advance { time, is_by_clock: false, .. } = run.scope {
+        engine.advanced_until = engine.advanced_until.max(time);
+    }
     let mut outcome = Outcome::default();
     fire_timers_into(population, engine, &run, &mut outcome);
     outcome
@@ -95,6 +101,7 @@ pub(super) fn fire_timers_into(
             fire_tied_timers(population, engine, due, run, outcome);
         }
     }
+    engine.skip_dated_timers();
 }
 
 fn release_quiet_results(
@@ -168,6 +175,18 @@ impl Engine {
     /// Returns the earliest timer in scope. At equal due times, the stream set that is furthest upstream wins.
     #[inline]
     pub(crate) fn next_timer(&self, scope: FiringScope<'_>) -> Option<DueTimer> {
+        let mut best = self.next_in_order(scope);
+        for (set, lag) in self.state.watermarks.lagging() {
+            let first = self.state.timers.first_of(set.id).and_then(|timer| self.due_in_scope(timer, set, scope));
+            let order = |due: &DueTimer| (due.timer.due, self.state.watermarks.set(due.set).map(|set| set.rank));
+            best = best.into_iter().chain(first.or_else(|| self.due_undated(set, lag, scope).next())).min_by_key(order);
+        }
+        best
+    }
+
+    /// Like [`Self::next_timer`], but looks only at the first timer of each stream set, and may miss those that lag.
+    #[inline]
+    fn next_in_order(&self, scope: FiringScope<'_>) -> Option<DueTimer> {
         let first = self.state.timers.first()?;
         let furthest = match scope {
             FiringScope::Advance { time, .. } => time,
@@ -175,7 +194,7 @@ impl Engine {
                 // Only a stream set that has a timer before its target counts: there may be many whose time is far
                 // behind.
                 let targets = self.state.watermarks.moving().filter_map(|set| {
-                    let target = self.state.watermarks.target(set).filter(|target| first.due <= *target)?;
+                    let target = set.target().filter(|target| first.due <= *target)?;
                     self.state.timers.first_of(set.id).filter(|timer| timer.due <= target).map(|_| target)
                 });
                 targets.chain(shared_limit).max()?
@@ -196,22 +215,46 @@ impl Engine {
         best.map(|(due, _)| due)
     }
 
+    /// Returns the limit up to which a scope fires the timers of a stream set beyond its watermark, before holds and
+    /// lags apply. The flag says whether that limit is a time of arrival, rather than a time that the caller has stated.
+    fn limit_in_scope(&self, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<(FiringLimit, bool)> {
+        match scope {
+            FiringScope::Targets { shared_limit } => {
+                let arrived = set.target().and(self.state.watermarks.lag(set)).map(|lag| lag.arrived_until);
+                Some((FiringLimit::Watermark(shared_limit.max(arrived)?), true))
+            }
+            FiringScope::Advance { time, held, only, is_by_clock } => {
+                let is_held = held.iter().any(|stream| self.state.watermarks.reaches(Some(stream), set));
+                let is_chosen = only.is_none_or(|only| only.binary_search(&set.id).is_ok());
+                (is_chosen && !is_held).then_some((FiringLimit::Advance(time), is_by_clock))
+            }
+        }
+    }
+
+    /// Returns the timers of undated documents that may fire in a stream set that lags.
+    fn due_undated(&self, set: &StreamSetTime, lag: Lag, scope: FiringScope<'_>) -> impl Iterator<Item = DueTimer> {
+        let limit = self.limit_in_scope(set, scope).filter(|(_, is_arrival)| *is_arrival);
+        let until = limit.map(|(limit, _)| limit.at(limit.time().min(self.state.watermarks.held_at(set))));
+        until.into_iter().flat_map(move |until| {
+            let timers = self.undated_timers(set, lag, until.time());
+            let due = timers.take_while(move |timer| until.fires(*timer) && !self.must_wait(*timer, set, lag));
+            due.map(move |timer| DueTimer { timer, set: set.id, until, is_final: false })
+        })
+    }
+
     /// Checks whether the first timer of a stream set may fire.
     fn due_in_scope(&self, timer: Timer, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<DueTimer> {
-        let held_at = self.state.watermarks.held_at(set);
-        let (until, is_final) = match scope {
-            FiringScope::Targets { shared_limit } => {
-                match self.state.watermarks.target(set).map(FiringLimit::Watermark) {
-                    Some(until) if until.fires(timer) => (until, true),
-                    _ => (FiringLimit::Watermark(shared_limit?.min(held_at)), false),
-                }
+        let watermarks = &self.state.watermarks;
+        let target = set.target().filter(|_| matches!(scope, FiringScope::Targets { .. }));
+        let (until, is_final) = match target.map(FiringLimit::Watermark).filter(|until| until.fires(timer)) {
+            Some(until) => {
+                let settled = until.at(watermarks.settled_at(set, until.time()).min(until.time()));
+                if settled.fires(timer) { (settled, true) } else { (until, false) }
             }
-            FiringScope::Advance { time, held, only } => {
-                let is_held = held.iter().any(|stream| self.state.watermarks.reaches(Some(stream), set));
-                if is_held || only.is_some_and(|only| only.binary_search(&set.id).is_err()) {
-                    return None;
-                }
-                (FiringLimit::Advance(time.min(held_at)), false)
+            None => {
+                let (limit, is_arrival) = self.limit_in_scope(set, scope)?;
+                let lag = watermarks.lag(set).filter(|_| is_arrival).map_or(0, |lag| lag.length);
+                (limit.at(limit.time().saturating_sub(lag).min(watermarks.held_at(set))), false)
             }
         };
         // An earlier timer upstream may still publish a partner. So may a publisher's timer with the same due time,
@@ -239,10 +282,14 @@ impl Engine {
             .timers
             .heads()
             .filter_map(|(first, id)| self.due_in_scope(first, self.state.watermarks.set(id)?, scope));
-        due_timers
-            .flat_map(|due| self.state.timers.iter_set(due.set).take_while(move |timer| due.until.fires(*timer)))
-            .take(limit)
-            .count()
+        let in_order = due_timers
+            .flat_map(|due| self.state.timers.iter_set(due.set).take_while(move |timer| due.until.fires(*timer)));
+        let undated = self.state.watermarks.lagging().flat_map(|(set, lag)| {
+            let first = self.state.timers.first_of(set.id).and_then(|timer| self.due_in_scope(timer, set, scope));
+            let timers = self.due_undated(set, lag, scope).map(|due| due.timer);
+            timers.filter(move |timer| first.is_none_or(|first| !first.until.fires(*timer)))
+        });
+        in_order.chain(undated).take(limit).count()
     }
 
     /// Runs the task of a timer that has been removed from its queue. An absence ahead of the watermark is remembered,

@@ -21,6 +21,7 @@ pub mod saved;
 pub(crate) mod screening;
 pub mod session;
 mod stored_quiet;
+mod undated_timers;
 
 use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness};
@@ -48,12 +49,14 @@ pub(crate) struct Engine {
     pub(crate) totals: TotalState,
     pub(crate) quiet: QuietPeriods,
     charge_buffers: ChargeBuffers,
+    /// The latest time that a caller has stated in an advance.
+    advanced_until: i64,
 }
 
 impl Engine {
     pub(crate) fn new(settings: Settings) -> Engine {
         let (pairs, absences, totals, quiet, charge_buffers) = Default::default();
-        Engine { state: State::new(settings), pairs, absences, totals, quiet, charge_buffers }
+        Engine { state: State::new(settings), pairs, absences, totals, quiet, charge_buffers, advanced_until: i64::MIN }
     }
 
     #[inline]

@@ -8,11 +8,16 @@ use super::attempts::{Trigger, process_document};
 use super::catch_up::catch_up_if_half_full;
 use super::firing::{FiringScope, TimerRun, fire_timers_into};
 use super::outcome::{Outcome, Warning};
+use super::prefetch::{PREFETCH_DOCUMENTS, prefetch_documents};
 use super::screening::screen;
 use crate::extract::witnesses::Witnesses;
 use crate::plan::population::Population;
 use crate::state::admission::{ArrivedDocument, sources_of};
+use crate::time::clocks::TimeOrigin;
 use crate::time::timestamps::effective_times;
+
+/// Undated documents are kept for a first dated one while the state has at most this fraction of its limit.
+const SMALL_STATE_DIVISOR: usize = 16;
 
 /// A document after extraction, which is all that the engine sees of it.
 #[derive(Debug)]
@@ -22,6 +27,8 @@ pub struct ExtractedDocument<'a> {
     pub stream: Option<&'a str>,
     pub id: &'a str,
     pub time: i64,
+    /// Whether the timestamp is only the time of arrival.
+    pub is_undated: bool,
     /// The population version with which the document was extracted.
     pub version: u64,
     /// The wall-clock time of arrival. `i64::MAX` disables the check for future timestamps.
@@ -62,18 +69,33 @@ pub(crate) fn publish(
     // The largest clock, with the `number` and `now` of its document.
     let mut latest: Option<(i64, u32, i64)> = None;
     // Undated documents are stamped with the clock from before the batch, so that they do not depend on each other.
-    let (before, mut batch) = (engine.state.watermarks.clock(), batch.iter_mut().peekable());
-    while let Some(document) = batch.next() {
-        let ExtractedDocument { number, stream, id, time, arrival, now, version, digest, .. } = *document;
+    let before = engine.state.watermarks.clock();
+    for position in 0..batch.len() {
+        if batch.len() > 1 && position.is_multiple_of(PREFETCH_DOCUMENTS) {
+            prefetch_documents(population, engine, &batch[position..batch.len().min(position + PREFETCH_DOCUMENTS)]);
+        }
+        let next = batch.get(position + 1).map(|next| next.time);
+        let document = &mut batch[position];
+        let ExtractedDocument { number, stream, id, time, is_undated, arrival, now, version, digest, .. } = *document;
         let ((time, clock), slot) =
             (effective_times(before, time, arrival), engine.state.watermarks.register_stream(stream));
         latest = latest.max(Some((clock, number, now)));
+        if is_undated {
+            engine.state.watermarks.saves_room =
+                engine.memory_bytes() > engine.state.settings.state_bytes / SMALL_STATE_DIVISOR;
+        } else {
+            engine.state.watermarks.expect_dated(slot, clock);
+        }
         catch_up_if_half_full(population, engine, Trigger { number, time, now, output, allowance: 0 }, outcome);
         if engine.make_room(population) {
             outcome.warnings.push(Warning::NearlyFull(id.into()));
         }
         let hold = engine.state.watermarks.min_hold();
-        if hold < i64::MAX && !engine.has_room(population, id, &document.witnesses.tuples) {
+        let is_lagging = is_undated && engine.state.watermarks.lagging().next().is_some();
+        if (hold < i64::MAX || is_lagging) && !engine.has_room(population, id, &document.witnesses.tuples) {
+            if is_lagging {
+                engine.state.watermarks.end_lags(population, None);
+            }
             engine.state.watermarks.end_holds();
             let moved = engine.state.watermarks.choose_targets();
             move_time(population, engine, moved, (i64::MIN, number, now), output, outcome);
@@ -91,12 +113,11 @@ pub(crate) fn publish(
         let (stream, id) = (stream.map(|name| engine.state.watermarks.shared_name(slot, name)), id.into());
         let arrived =
             ArrivedDocument { stream, id, time, version, digest, slot, lateness, witnesses: tuples, doubts, form };
-        let next = batch.peek().map(|next| next.time);
         if population.has_deadlines() {
             engine.state.watermarks.record_beginning(slot, clock, version);
-        } else {
+        } else if !is_undated {
             // With deadlines, no tuple can be dropped early, because timers publish documents that are older than the
-            // clock.
+            // clock. An undated document may move no watermark.
             engine.state.horizon =
                 engine.state.watermarks.minus_lateness(next.map_or(clock, |next| next.min(clock)).min(hold));
         }
@@ -105,9 +126,16 @@ pub(crate) fn publish(
         if arrived.lateness.is_some() {
             engine.expire_late_tuples(population, slot);
         }
-        engine.state.watermarks.observe(slot, clock);
-        // Time passes as far as that makes no other document of the batch late, so that watches end early.
-        if population.has_deadlines() && next.is_some_and(|next| clock < next) {
+        if is_undated {
+            engine.state.watermarks.observe(slot, clock, TimeOrigin::Arrival);
+            engine.state.watermarks.end_lags(population, Some(engine.state.settings.hold_timeout_us));
+        } else {
+            // Unlike `arrival`, `now` is the same in a replay. It lacks only the time that advances have let pass.
+            let arrival = now.max(arrival.min(engine.advanced_until));
+            engine.state.watermarks.observe(slot, clock, TimeOrigin::Stated { arrival });
+        }
+        // Time passes as far as that makes no other document of the batch late, so that the state is freed early.
+        if next.is_some_and(|next| clock < next) {
             let moved = engine.state.watermarks.choose_targets_within_batch(slot, clock);
             move_time(population, engine, moved, (clock, number, now), output, outcome);
         }

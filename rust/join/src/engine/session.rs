@@ -42,6 +42,8 @@ pub struct InputDocument<'a> {
     pub time: Option<i64>,
     /// How the explicit timestamp was written.
     pub form: TimeForm,
+    /// See [`ExtractedDocument::is_undated`].
+    pub is_undated: bool,
     /// See [`ExtractedDocument::arrival`].
     pub arrival: i64,
 }
@@ -108,6 +110,7 @@ impl<'a> ExtractedBatch<'a> {
             stream,
             id,
             time: time.time,
+            is_undated: given.is_undated,
             arrival,
             now,
             version: population.version(),
@@ -150,6 +153,8 @@ pub struct Statistics {
     pub watermark: Option<i64>,
     /// The largest timestamp of a document.
     pub clock: Option<i64>,
+    /// The lateness that applies to all streams together.
+    pub lateness: i64,
     pub next_deadline: Option<i64>,
     pub counts: Vec<(&'static str, u64)>,
 }
@@ -186,7 +191,8 @@ impl Statistics {
         ];
         counts.extend(engine.totals.counts());
         let (watermark, clock) = (engine.state.watermarks.highest(), engine.state.watermarks.clock());
-        Statistics { watermark, clock, next_deadline: engine.absences.waiting.first_due(&engine.state.timers), counts }
+        let next_deadline = engine.absences.waiting.first_due(&engine.state.timers);
+        Statistics { watermark, clock, lateness: engine.state.watermarks.overall_lateness(), next_deadline, counts }
     }
 }
 
@@ -199,10 +205,12 @@ pub struct StreamSetStatus {
     /// The largest timestamp of these streams.
     pub clock: Option<i64>,
     pub watermark: Option<i64>,
+    /// An advance of this stream set fires nothing before this time.
     pub next_deadline: Option<i64>,
     pub has_absences: bool,
     /// Whether its documents have stated dates, and no time of day.
     pub has_only_dates: bool,
+    pub lateness: i64,
 }
 
 impl Session {
@@ -414,9 +422,10 @@ impl Session {
             streams: watermarks.origin_streams(set).map(|stream| stream.map(str::to_owned)).collect(),
             clock: set.clock(),
             watermark: Some(watermarks.watermark(set.id)).filter(|watermark| *watermark > i64::MIN),
-            next_deadline: engine.absences.waiting.first_due_of(&engine.state.timers, set.id),
+            next_deadline: engine.first_due_by_clock(set),
             has_absences: population.stream_sets().has_absences(set.id),
             has_only_dates: watermarks.forms.has_only_dates(set.id),
+            lateness: watermarks.lateness_of(set),
         });
         all.collect()
     }

@@ -30,6 +30,7 @@ pub(super) struct Trial {
 pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documents: &[GivenDocument<'_>]) -> Trial {
     let mut engine = Engine::new(Settings {
         lateness_us: i64::MAX,
+        hold_timeout_us: 0,
         grace_us: 0,
         has_clock: false,
         ahead_us: 0,
@@ -47,6 +48,7 @@ pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documen
         id: given.id,
         time: given.time,
         version: alone.version(),
+        is_undated: false,
         arrival: i64::MAX,
         now: given.document.now(),
         digest: UNKNOWN_CONTENT,

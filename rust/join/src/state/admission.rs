@@ -187,7 +187,7 @@ impl State {
         let mut late = Lateness { sets: SmallVec::new(), watermark: i64::MIN, is_for_all: true };
         let sources = sources.filter_map(|id| population.parts().sources.get(id));
         for set in sources.flat_map(|source| source.stream_sets.keys()) {
-            let watermark = self.watermarks.watermark(*set);
+            let watermark = self.watermarks.watermark_for(*set, time);
             if time < watermark {
                 late.sets.push(*set);
                 late.watermark = late.watermark.max(watermark);

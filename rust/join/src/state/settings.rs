@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// How far a timestamp may lie behind the largest timestamp so far.
+    /// How far a stated timestamp may lie behind the largest one so far.
     pub lateness_us: i64,
+    /// How long, beyond the longest window, dated documents hold the watermark behind undated ones.
+    pub hold_timeout_us: i64,
     /// An absence is uncertain if a document at most this long before its request would otherwise be a reply.
     pub grace_us: i64,
     /// Whether the runner advances the time of each stream set while no document comes. Otherwise a document fires the

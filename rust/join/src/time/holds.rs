@@ -52,7 +52,8 @@ impl Watermarks {
             let inputs = set.origins.iter().map(|slot| least[*slot]);
             [set.hold, set.min_progress] =
                 inputs.fold(of_any, |all, progress| [all[0].min(progress[0]), all[1].min(progress[1])]);
-            if set.time < set.clock && !std::mem::replace(&mut set.is_pending, true) {
+            let is_behind = set.position.watermark < set.position.goal(self.lateness, i64::MAX);
+            if is_behind && !std::mem::replace(&mut set.is_pending, true) {
                 self.pending.push(position);
             }
         }
@@ -66,7 +67,8 @@ impl Watermarks {
     /// For a runner without a clock: whether documents of any stream have fired the timers of all stream sets past
     /// `time`.
     pub(crate) fn has_passed(&self, time: i64) -> bool {
-        self.min_hold() == i64::MAX && time < self.minus_lateness(self.streams[ALL_STREAMS].clock.min(self.former_hold))
+        self.min_hold() == i64::MAX
+            && time < self.minus_lateness(self.streams[ALL_STREAMS].clocks.dated.min(self.former_hold))
     }
 
     /// Lets no input hold a watermark until the next report.
@@ -78,7 +80,7 @@ impl Watermarks {
     /// The time from which holds prevent the timers of a stream set from firing.
     #[inline]
     pub(crate) fn held_at(&self, set: &StreamSetTime) -> i64 {
-        if set.hold == i64::MAX { set.hold } else { self.minus_lateness(set.hold) }
+        if set.hold == i64::MAX { set.hold } else { set.hold.saturating_sub(self.lateness_of(set)) }
     }
 
     /// Whether the input of a stream set that is furthest behind does not hold its watermark.
@@ -95,8 +97,8 @@ impl Watermarks {
     /// Whether an input of a stream set may still have a document with a timestamp up to `time`.
     pub(crate) fn is_unread(&self, id: StreamSetId, time: i64) -> bool {
         !self.progress.is_empty()
-            && self
-                .set(id)
-                .is_some_and(|set| set.min_progress < i64::MAX && self.minus_lateness(set.min_progress) <= time)
+            && self.set(id).is_some_and(|set| {
+                set.min_progress < i64::MAX && set.min_progress.saturating_sub(self.lateness_of(set)) <= time
+            })
     }
 }

@@ -37,8 +37,28 @@
 //!   would never advance in a cycle of links. A silent neighbour leaves the watermark unchanged, because its last
 //!   report is wall-clock time, which would not hold a replay of old documents.
 //!
+//! # Undated documents
+//!
+//! Their timestamps are in order, so a stream set that has had no other documents applies no `lateness`. It still keeps
+//! its state for that long while the state is small, because a first dated document may be slightly behind.
+//!
+//! An arrival says nothing of how far the dated documents have come. So the first dated document takes the watermark
+//! back, and from then on only dated documents move it (`position.rs`). The stream set may then *lag* behind its undated
+//! documents (`mixed.rs`), and has two kinds of timer:
+//!
+//! - The timers of undated documents follow the time of arrival, less `lateness`. They fire as in an advance, and
+//!   overtake earlier timers of dated documents (`engine/undated_timers.rs`).
+//! - The timers of dated documents fire with the watermark, or when their time has run out since the last dated document
+//!   arrived. That is the rule by which a runner's clock treats any idle stream set.
+//!
+//! A lag keeps all undated documents in the state, so it must end: when no dated document has come for the longest
+//! window plus `hold_timeout`, or when the state is full. Arrivals then move the watermark again. The next dated
+//! document takes it back, but not into the windows of the freed documents, so no dated partner is missed unseen.
+//!
 //! # Rejected alternatives
 //!
+//! - A second watermark for undated documents would need no end of a lag. But a total, a quiet period and a bucket's
+//!   records mix both kinds of document, and can expire with only one watermark.
 //! - Moving the watermark by the wall clock would make the whole backlog late after an outage.
 //! - With one watermark for all streams, a stream with old timestamps is late because of streams that its joins do not
 //!   read. Holding that watermark at the slowest input would let one broken feed stop all joins.
@@ -50,11 +70,14 @@
 //! - A join with only a `WHERE` condition would have no key by which to index or partition its state.
 
 pub(crate) mod beginnings;
+pub(crate) mod clocks;
 pub(crate) mod event_times;
 pub mod forms;
 pub(crate) mod frontiers;
 pub mod holds;
+pub(crate) mod mixed;
 pub mod pauses;
+pub(crate) mod position;
 mod queues;
 pub(crate) mod reports;
 pub(crate) mod timers;

@@ -75,6 +75,14 @@ impl FiringLimit {
         time
     }
 
+    /// The same kind of limit at another time.
+    pub(crate) fn at(self, time: i64) -> FiringLimit {
+        match self {
+            FiringLimit::Watermark(_) => FiringLimit::Watermark(time),
+            FiringLimit::Advance(_) => FiringLimit::Advance(time),
+        }
+    }
+
     /// Whether a timer fires. If it does, so do all timers before it.
     pub(crate) fn fires(self, timer: Timer) -> bool {
         match self {
@@ -130,6 +138,12 @@ impl Timers {
 
     pub(crate) fn iter_set(&self, set: StreamSetId) -> impl Iterator<Item = Timer> {
         self.queues.queue(set).into_iter().flatten().copied()
+    }
+
+    /// Returns the timers of a stream set that are due at `from` or later.
+    pub(crate) fn of_set_from(&self, set: StreamSetId, from: i64) -> impl Iterator<Item = Timer> {
+        let first = Timer { due: from, order: 0, task: 0 };
+        self.queues.queue(set).map(|queue| queue.range(first..)).unwrap_or_default().copied()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamSetId, Timer)> {

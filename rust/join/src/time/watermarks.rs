@@ -1,23 +1,25 @@
 //! The watermark of each stream set.
 //!
-//! The *clock* of a stream or stream set is its largest timestamp so far. A stream set's *time* is its clock, capped by
-//! the progress of the inputs that hold it (`holds.rs`). Neither a document nor a hold lowers that time, and the
-//! watermark is the time minus `lateness`. The clock of a set also follows the streams from which its streams are
-//! derived.
+//! The *clock* of a stream or stream set is its largest timestamp so far. A stream set's watermark is its clock, capped
+//! by the progress of the inputs that hold it (`holds.rs`), minus `lateness`. The clock of a set also follows the
+//! streams from which its streams are derived. `position.rs` and `mixed.rs` have the rules for undated documents.
 //!
 //! Time moves in three steps. `observe` records the timestamps of documents, and `choose_targets` gives each stream set
 //! a *target*. After the engine has fired the timers before the targets, `commit` moves the watermarks.
 
 use super::beginnings::Beginnings;
+use super::clocks::{Clocks, NEVER, TimeOrigin};
 use super::forms::SeenForms;
 use super::holds::Progress;
+use super::mixed::Reach;
+use super::position::Position;
 use crate::plan::streams::flows::StreamSelector;
 use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::bytes::{self, Reader, Writer};
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The index of a stream, which stays the same for the life of the [`Watermarks`].
@@ -29,30 +31,29 @@ pub(super) const ALL_STREAMS: StreamSlot = 0;
 const OTHER_STREAMS: StreamSlot = 1;
 /// Beyond this number, only the streams that joins name get their own clock.
 const MAX_STREAMS: usize = 10_000;
-/// The time before the first document.
-const NEVER: i64 = i64::MIN;
 
 #[derive(Clone, Debug)]
 pub(super) struct StreamTime {
     name: StreamSelector,
-    pub(super) clock: i64,
+    pub(super) clocks: Clocks,
     /// The positions of the stream sets that name this stream.
     readers: SmallVec<[u32; 2]>,
     /// The positions of the stream sets that name this stream or a stream derived from it.
-    followers: SmallVec<[u32; 2]>,
-    /// The smallest and the largest time of the readers.
+    pub(super) followers: SmallVec<[u32; 2]>,
+    /// The smallest and the largest watermark of the readers, and their smallest settled time.
     slowest: i64,
     fastest: i64,
+    settled: i64,
 }
 
 impl StreamTime {
     fn new(name: StreamSelector) -> StreamTime {
-        let (readers, followers) = Default::default();
-        StreamTime { name, clock: NEVER, readers, followers, slowest: NEVER, fastest: NEVER }
+        let (clocks, readers, followers) = Default::default();
+        StreamTime { name, clocks, readers, followers, slowest: NEVER, fastest: NEVER, settled: NEVER }
     }
 }
 
-/// The clock and time of one stream set, and its position in the flow of results.
+/// The time of one stream set, and its place in the flow of results.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamSetTime {
     pub(crate) id: StreamSetId,
@@ -64,9 +65,11 @@ pub(crate) struct StreamSetTime {
     /// The length of the longest sequence of publishers that leads here. At equal due times, the lower rank fires
     /// first.
     pub(crate) rank: u32,
-    pub(super) clock: i64,
-    pub(super) time: i64,
-    /// The value that `time` is about to move to.
+    pub(super) position: Position,
+    pub(super) reach: Reach,
+    /// See `Lag::search_from`.
+    pub(super) searched_until: i64,
+    /// The value that the watermark is about to move to.
     target: Option<i64>,
     /// The minimum progress of the inputs that hold this set, or `i64::MAX`.
     pub(super) hold: i64,
@@ -77,22 +80,28 @@ pub(crate) struct StreamSetTime {
 }
 
 impl StreamSetTime {
+    /// The watermark that the stream set is about to move to.
+    #[inline]
+    pub(crate) fn target(&self) -> Option<i64> {
+        self.target
+    }
+
     pub(crate) fn clock(&self) -> Option<i64> {
-        (self.clock != NEVER).then_some(self.clock)
+        Some(self.position.clocks.latest).filter(|clock| *clock != NEVER)
     }
 }
 
 /// The event time of one engine: the clocks of streams, the watermarks of stream sets, and the progress of inputs.
 ///
 /// The engine calls `sync_with` after registrations, and moves time as documents arrive. A watermark falls only when a
-/// wrong system clock is corrected, or when a bucket repeats a batch.
+/// dated document follows undated ones, when a wrong system clock is corrected, or when a bucket repeats a batch.
 #[derive(Clone, Debug)]
 pub struct Watermarks {
-    lateness: i64,
+    pub(super) lateness: i64,
     pub(super) streams: Vec<StreamTime>,
     pub(super) slots: HashMap<Arc<str>, StreamSlot, FixedState>,
     pub(super) sets: Vec<StreamSetTime>,
-    positions: HashMap<StreamSetId, u32, FixedState>,
+    pub(super) positions: HashMap<StreamSetId, u32, FixedState>,
     /// The fingerprint of the [`StreamSets`] at the last `sync_with`.
     fingerprint: u64,
     /// Sorted.
@@ -103,8 +112,16 @@ pub struct Watermarks {
     pub(super) pending: Vec<u32>,
     /// The positions of the stream sets that have a target.
     moving: Vec<u32>,
-    /// The clock and the time that a restored stream set starts with.
-    restored: BTreeMap<StreamSetId, (i64, i64)>,
+    /// The positions of the stream sets that have lagged (`mixed.rs`).
+    pub(super) mixed: Vec<u32>,
+    /// The population version for which the stream sets have their [`Reach`].
+    pub(super) measured_version: Option<u64>,
+    /// See [`Self::refuse_passed_times`].
+    pub(super) refuses_passed: bool,
+    /// Whether nothing is kept for a first dated document, because the state is large.
+    pub(crate) saves_room: bool,
+    /// Where each restored stream set starts.
+    restored: BTreeMap<StreamSetId, Position>,
     pub(crate) beginnings: Beginnings,
     pub(crate) forms: SeenForms,
 }
@@ -124,6 +141,10 @@ impl Watermarks {
             former_hold: i64::MAX,
             pending,
             moving,
+            mixed: Vec::new(),
+            measured_version: None,
+            refuses_passed: false,
+            saves_room: false,
             restored,
             beginnings: Beginnings::default(),
             forms: SeenForms::default(),
@@ -135,9 +156,27 @@ impl Watermarks {
         time.saturating_sub(self.lateness)
     }
 
+    /// The lateness that applies to a stream set now.
+    #[inline]
+    pub(crate) fn lateness_of(&self, set: &StreamSetTime) -> i64 {
+        set.position.lateness(self.lateness)
+    }
+
+    /// The lateness that applies to all streams together.
+    pub(crate) fn overall_lateness(&self) -> i64 {
+        self.streams[ALL_STREAMS].clocks.lateness(self.lateness)
+    }
+
+    /// The watermark of a stream set that reads only this stream, and has no hold.
+    #[inline]
+    pub(super) fn start_of(&self, slot: StreamSlot) -> i64 {
+        let clocks = &self.streams[slot].clocks;
+        clocks.latest.saturating_sub(clocks.lateness(self.lateness))
+    }
+
     /// The largest timestamp of all streams; `None` before the first document.
     pub(crate) fn clock(&self) -> Option<i64> {
-        Some(self.streams[ALL_STREAMS].clock).filter(|clock| *clock != NEVER)
+        Some(self.streams[ALL_STREAMS].clocks.latest).filter(|clock| *clock != NEVER)
     }
 
     /// All stream sets, by ascending id.
@@ -153,19 +192,32 @@ impl Watermarks {
     /// Documents before this time are late for the stream set.
     #[inline]
     pub(crate) fn watermark(&self, id: StreamSetId) -> i64 {
-        self.set(id).map_or(NEVER, |set| self.minus_lateness(set.time))
+        self.set(id).map_or(NEVER, |set| set.position.watermark)
+    }
+
+    /// The results of the stream set before this time are final; see [`Position::settled`].
+    #[inline]
+    pub(crate) fn settled(&self, id: StreamSetId) -> i64 {
+        self.set(id).map_or(NEVER, |set| set.position.settled)
+    }
+
+    /// The time that a stream set settles when its watermark moves to `watermark`.
+    #[inline]
+    pub(crate) fn settled_at(&self, set: &StreamSetTime, watermark: i64) -> i64 {
+        let margin = if self.saves_room { 0 } else { self.lateness - self.lateness_of(set) };
+        watermark.saturating_sub(margin).max(set.position.settled)
     }
 
     /// The largest watermark; `None` before the first document.
     pub(crate) fn highest(&self) -> Option<i64> {
-        let fastest = self.sets.iter().filter(|set| set.clock != NEVER).map(|set| set.time).max();
-        fastest.or(self.clock()).filter(|time| *time != NEVER).map(|time| self.minus_lateness(time))
+        let fastest = self.sets.iter().filter(|set| set.clock().is_some()).map(|set| set.position.watermark).max();
+        Some(fastest.unwrap_or_else(|| self.start_of(ALL_STREAMS))).filter(|watermark| *watermark != NEVER)
     }
 
-    /// The smallest watermark of the stream sets that have had a document; `None` before the first document.
+    /// The smallest settled time of the stream sets that have had a document; `None` before the first document.
     pub(crate) fn lowest(&self) -> Option<i64> {
-        let slowest = self.sets.iter().filter(|set| set.clock != NEVER).map(|set| set.time).min();
-        slowest.or(self.clock()).map(|time| self.minus_lateness(time))
+        let slowest = self.sets.iter().filter(|set| set.clock().is_some()).map(|set| set.position.settled).min();
+        slowest.or_else(|| self.clock().map(|_| self.start_of(ALL_STREAMS)))
     }
 
     /// The names of the streams that a stream set's documents may come from; `None` stands for every stream.
@@ -214,37 +266,37 @@ impl Watermarks {
         })
     }
 
-    /// The watermark of a stream's slowest reader, with which its tuples expire; `None` if no join reads the stream.
+    /// The settled time of a stream's slowest reader, with which its tuples expire; `None` if no join reads the stream.
     #[inline]
     pub(crate) fn slowest_reader(&self, slot: StreamSlot) -> Option<i64> {
         let stream = &self.streams[slot];
-        (!stream.readers.is_empty()).then(|| self.minus_lateness(stream.slowest))
+        (!stream.readers.is_empty()).then_some(stream.settled)
     }
 
     /// The timestamp from which a stream's documents must be remembered to detect duplicates. An earlier document is
     /// late for all joins, including those that are registered later.
     #[inline]
     pub(crate) fn remembered_from(&self, slot: StreamSlot) -> i64 {
-        let slowest = self.slowest_reader(slot).into_iter().chain(self.slowest_reader(ALL_STREAMS)).min();
-        let (slowest, stream) =
-            (slowest.unwrap_or_else(|| self.minus_lateness(self.streams[ALL_STREAMS].clock)), &self.streams[slot]);
-        if stream.name.is_some() && stream.clock != NEVER {
-            slowest.min(self.minus_lateness(stream.clock))
-        } else {
-            slowest
-        }
+        let (stream, all) = (&self.streams[slot], &self.streams[ALL_STREAMS]);
+        let read = [stream, all].into_iter().filter(|stream| !stream.readers.is_empty());
+        let slowest = read.map(|stream| stream.slowest).min().unwrap_or_else(|| self.start_of(ALL_STREAMS));
+        if stream.name.is_some() && stream.clocks.latest != NEVER { slowest.min(self.start_of(slot)) } else { slowest }
     }
 
     /// The named streams that have had a document, each with its largest timestamp.
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (&str, i64)> {
-        let used = self.streams.iter().filter(|stream| stream.clock != NEVER);
-        used.filter_map(|stream| Some((stream.name.as_deref()?, stream.clock)))
+        self.named_clocks().map(|(name, clocks)| (name, clocks.latest))
+    }
+
+    fn named_clocks(&self) -> impl Iterator<Item = (&str, &Clocks)> {
+        let used = self.streams.iter().filter(|stream| stream.clocks.latest != NEVER);
+        used.filter_map(|stream| Some((stream.name.as_deref()?, &stream.clocks)))
     }
 
     /// Whether a document of a stream is behind the watermark of any join that reads the stream.
     #[inline]
     pub(crate) fn may_be_late(&self, slot: StreamSlot, time: i64) -> bool {
-        time < self.minus_lateness(self.streams[slot].fastest.max(self.streams[ALL_STREAMS].fastest))
+        time < self.streams[slot].fastest.max(self.streams[ALL_STREAMS].fastest) || self.refuses_passed
     }
 
     #[inline]
@@ -255,22 +307,22 @@ impl Watermarks {
     /// Adopts the stream sets of a population. A new stream set starts at the current time of its streams.
     pub(crate) fn sync_with(&mut self, stream_sets: &StreamSets) {
         let mut known = std::mem::take(&mut self.restored);
-        known.extend(self.sets.drain(..).map(|set| (set.id, (set.clock, set.time))));
+        known.extend(self.sets.drain(..).map(|set| (set.id, set.position)));
         let all = stream_sets.sorted();
         self.streams.iter_mut().for_each(|stream| (stream.readers, stream.followers) = Default::default());
         self.positions = all.iter().map(|(id, _)| *id).zip(0..).collect();
         for (id, set) in &all {
             let slot = |read: &StreamSelector| read.clone().map_or(ALL_STREAMS, |name| self.add_stream(name));
             let streams: SmallVec<[StreamSlot; 2]> = set.streams.iter().map(slot).collect();
-            let (clock, time) = known.get(id).copied().unwrap_or((NEVER, NEVER));
             self.sets.push(StreamSetTime {
                 id: *id,
                 origins: streams.to_vec(),
                 streams,
                 upstream: Vec::new(),
                 rank: 0,
-                clock,
-                time,
+                position: known.get(id).cloned().unwrap_or_default(),
+                reach: Reach::default(),
+                searched_until: NEVER,
                 target: None,
                 hold: i64::MAX,
                 min_progress: i64::MAX,
@@ -284,15 +336,37 @@ impl Watermarks {
         for (position, set) in (0..).zip(&mut self.sets) {
             for stream in &set.origins {
                 self.streams[*stream].followers.push(position);
-                set.clock = set.clock.max(self.streams[*stream].clock);
+                set.position.clocks.merge(&self.streams[*stream].clocks);
+            }
+            if !known.contains_key(&set.id) {
+                set.position = Position::at(set.position.clocks, NEVER);
             }
         }
         (self.pending, self.moving, self.fingerprint) = (Vec::new(), Vec::new(), stream_sets.fingerprint());
+        let lagging = (0..).zip(&self.sets).filter(|(_, set)| set.position.is_lagging());
+        self.mixed = lagging.map(|(position, _)| position).collect();
+        self.measured_version = None;
         self.apply_progress();
-        for set in self.sets.iter_mut().filter(|set| !known.contains_key(&set.id)) {
-            set.time = set.clock.min(set.hold);
+        for position in 0..self.sets.len() {
+            let set = &self.sets[position];
+            if !known.contains_key(&set.id) {
+                self.move_to(position, set.position.goal(self.lateness, set.hold));
+                self.sets[position].position.keep_unknown_past();
+            }
         }
-        (0..self.streams.len()).for_each(|slot| self.update_reader_times(slot));
+        self.update_all_reader_times();
+    }
+
+    /// Raises the watermark and the settled time of a stream set. Returns whether either has changed.
+    #[inline]
+    fn move_to(&mut self, position: usize, watermark: i64) -> bool {
+        let watermark = watermark.max(self.sets[position].position.watermark);
+        let settled = self.settled_at(&self.sets[position], watermark);
+        let own = &mut self.sets[position].position;
+        let is_moved = own.watermark < watermark || own.settled < settled;
+        own.watermark = watermark;
+        own.settled = settled;
+        is_moved
     }
 
     /// Computes the origins, upstream sets and rank of each stream set, in topological order.
@@ -329,31 +403,48 @@ impl Watermarks {
 
     fn update_reader_times(&mut self, slot: StreamSlot) {
         let stream = &mut self.streams[slot];
-        let times = stream.readers.iter().map(|position| self.sets[*position as usize].time);
-        (stream.slowest, stream.fastest) =
-            times.fold((i64::MAX, NEVER), |(least, max), time| (least.min(time), max.max(time)));
+        stream.slowest = i64::MAX;
+        stream.settled = i64::MAX;
+        stream.fastest = NEVER;
+        for reader in stream.readers.iter().map(|position| &self.sets[*position as usize].position) {
+            stream.slowest = stream.slowest.min(reader.watermark);
+            stream.settled = stream.settled.min(reader.settled);
+            stream.fastest = stream.fastest.max(reader.watermark);
+        }
+    }
+
+    pub(super) fn update_all_reader_times(&mut self) {
+        (0..self.streams.len()).for_each(|slot| self.update_reader_times(slot));
     }
 
     /// Sets all clocks back to `now` if they exceed it by more than `ahead`, which happens after the system clock was
     /// wrong.
     pub(crate) fn clamp_to_present(&mut self, now: i64, ahead: i64) {
         if self.clock().is_some_and(|clock| clock.saturating_sub(now) > ahead) {
-            self.streams.iter_mut().for_each(|stream| stream.clock = stream.clock.min(now));
-            self.sets.iter_mut().for_each(|set| (set.clock, set.time) = (set.clock.min(now), set.time.min(now)));
-            (0..self.streams.len()).for_each(|slot| self.update_reader_times(slot));
+            self.streams.iter_mut().for_each(|stream| stream.clocks.clamp(now));
+            for set in &mut self.sets {
+                set.position.clamp(now, self.lateness);
+                set.searched_until = NEVER;
+            }
+            self.update_all_reader_times();
         }
     }
 
-    /// Raises the clocks for a document of the stream `slot`. A late document schedules no move.
+    /// Raises the clocks for a document of the stream `slot`. A late document schedules no move. A dated document must
+    /// have been [expected](Self::expect_dated).
     #[inline]
-    pub(crate) fn observe(&mut self, slot: StreamSlot, clock: i64) {
+    pub(crate) fn observe(&mut self, slot: StreamSlot, clock: i64, origin: TimeOrigin) {
         for slot in [slot, ALL_STREAMS] {
             let stream = &mut self.streams[slot];
-            stream.clock = stream.clock.max(clock);
+            stream.clocks.observe(clock, origin);
             for position in &stream.followers {
                 let set = &mut self.sets[*position as usize];
-                set.clock = set.clock.max(clock);
-                if clock >= set.time.saturating_sub(self.lateness) && !std::mem::replace(&mut set.is_pending, true) {
+                let was_lagging = set.position.is_lagging();
+                set.position.clocks.observe(clock, origin);
+                if !was_lagging && set.position.is_lagging() && !self.mixed.contains(position) {
+                    self.mixed.push(*position);
+                }
+                if clock >= set.position.watermark && !std::mem::replace(&mut set.is_pending, true) {
                     self.pending.push(*position);
                 }
             }
@@ -366,13 +457,16 @@ impl Watermarks {
     pub(crate) fn record_beginning(&mut self, slot: StreamSlot, clock: i64, version: u64) {
         for position in self.streams[slot].followers.iter().chain(&self.streams[ALL_STREAMS].followers) {
             let set = &self.sets[*position as usize];
-            self.beginnings.record((set.id, version), clock.max(set.time.saturating_sub(self.lateness)));
+            self.beginnings.record((set.id, version), clock.max(set.position.watermark));
         }
     }
 
     /// Raises the clocks of all streams, for a runner that joins all documents in the order of their timestamps.
     pub(crate) fn observe_everywhere(&mut self, clock: i64) {
-        (0..self.streams.len()).for_each(|slot| self.observe(slot, clock));
+        for slot in 0..self.streams.len() {
+            self.expect_dated(slot, clock);
+            self.observe(slot, clock, TimeOrigin::Stated { arrival: clock });
+        }
     }
 
     /// Gives each pending stream set a target. Returns the largest target that is an increase.
@@ -396,9 +490,9 @@ impl Watermarks {
         let mut largest = None;
         for position in &self.moving {
             let set = &mut self.sets[*position as usize];
-            let target = set.clock.min(set.hold).min(max);
-            largest = largest.max((target > set.time).then_some(target));
-            set.target = Some(target.max(set.time));
+            let target = set.position.goal(self.lateness, set.hold.min(max));
+            largest = largest.max((target > set.position.watermark).then_some(target));
+            set.target = Some(target.max(set.position.watermark));
         }
         largest
     }
@@ -407,23 +501,36 @@ impl Watermarks {
     /// would. `clock` is the batch's largest timestamp, and `moved` is the result of [`Self::choose_targets`].
     #[inline]
     pub(crate) fn shared_firing_limit(&self, clock: i64, moved: Option<i64>) -> i64 {
-        let latest = self.streams[ALL_STREAMS].clock;
-        let time = if clock >= self.minus_lateness(latest) { latest } else { clock };
-        self.minus_lateness(time.max(moved.unwrap_or(NEVER)))
+        let latest = self.start_of(ALL_STREAMS);
+        let limit = if clock >= latest { latest } else { clock.saturating_sub(self.overall_lateness()) };
+        limit.max(moved.unwrap_or(NEVER))
     }
 
     /// Sets the targets so that each stream set moves to `watermark(id)`.
     pub(crate) fn force_targets(&mut self, watermark: impl Fn(StreamSetId) -> i64) {
         self.moving = (0..self.sets.len() as u32).collect();
-        for set in &mut self.sets {
-            set.target = Some(time_at(watermark(set.id), self.lateness));
+        self.sets.iter_mut().for_each(|set| set.target = Some(watermark(set.id)));
+    }
+
+    /// Sets the targets to the watermarks of a `later` copy, and adopts what its documents have shown of time.
+    pub(crate) fn aim_at(&mut self, later: &Watermarks) {
+        self.force_targets(|id| later.watermark(id));
+        for (set, later) in self.sets.iter_mut().zip(&later.sets) {
+            set.position.clocks = later.position.clocks;
+            set.position.floor = later.position.floor;
+            set.reach = later.reach;
         }
+        self.mixed.clone_from(&later.mixed);
+        self.measured_version = later.measured_version;
     }
 
     /// Sets each watermark to `watermark(id)` at once, even if that is a step back.
     pub(crate) fn rewind(&mut self, watermark: impl Fn(StreamSetId) -> i64) {
-        self.sets.iter_mut().for_each(|set| set.time = time_at(watermark(set.id), self.lateness));
-        (0..self.streams.len()).for_each(|slot| self.update_reader_times(slot));
+        for set in &mut self.sets {
+            set.position.watermark = watermark(set.id);
+            set.position.settled = set.position.watermark;
+        }
+        self.update_all_reader_times();
     }
 
     /// Restores an earlier copy. Streams that were added since then keep their slots.
@@ -432,19 +539,8 @@ impl Watermarks {
         later.into_iter().filter_map(|stream| stream.name).for_each(|name| _ = self.add_stream(name));
     }
 
-    /// The time of a stream set, before `lateness` is subtracted.
-    pub(crate) fn time(&self, id: StreamSetId) -> i64 {
-        self.set(id).map_or(NEVER, |set| set.time)
-    }
-
     pub(crate) fn moving(&self) -> impl Iterator<Item = &StreamSetTime> {
         self.moving.iter().map(|position| &self.sets[*position as usize])
-    }
-
-    /// The watermark that a stream set is about to move to.
-    #[inline]
-    pub(crate) fn target(&self, set: &StreamSetTime) -> Option<i64> {
-        set.target.map(|target| self.minus_lateness(target))
     }
 
     /// Moves the watermarks to their targets, but not past an open timer of a stream set upstream, whose results would
@@ -455,13 +551,13 @@ impl Watermarks {
             let open = self.sets[position as usize].upstream.iter().filter_map(|id| first_due(self, *id)).min();
             let set = &mut self.sets[position as usize];
             let Some(target) = set.target.take() else { continue };
-            let time = open.map_or(target, |due| due.saturating_add(self.lateness).min(target));
-            if time.max(set.time) < target && !std::mem::replace(&mut set.is_pending, true) {
+            let watermark = open.map_or(target, |due| due.min(target));
+            if watermark.max(set.position.watermark) < target && !std::mem::replace(&mut set.is_pending, true) {
                 self.pending.push(position);
             }
-            if time > set.time {
-                set.time = time;
-                moved.sets.push((set.id, time.saturating_sub(self.lateness)));
+            if self.move_to(position as usize, watermark) {
+                let set = &self.sets[position as usize];
+                moved.sets.push((set.id, set.position.settled));
                 set.streams.iter().for_each(|slot| moved.streams.push(*slot));
             }
         }
@@ -480,16 +576,20 @@ impl Watermarks {
         if self.clock().is_none() && self.progress.is_empty() {
             return writer;
         }
-        let clocks: BTreeSet<_> = self.clocks().collect();
-        writer.length(clocks.len());
-        for (name, clock) in clocks {
+        let mut origins = Writer::default();
+        self.streams[ALL_STREAMS].clocks.write(&mut origins);
+        let streams: BTreeMap<_, _> = self.named_clocks().collect();
+        writer.length(streams.len());
+        for (name, clocks) in streams {
             writer.block(name.as_bytes());
-            writer.write_i64(clock);
+            writer.write_i64(clocks.latest);
+            clocks.write(&mut origins);
         }
         writer.length(self.sets.len());
-        for set in &self.sets {
-            writer.write_u64(set.id);
-            [set.clock, set.time].into_iter().for_each(|time| writer.write_i64(time));
+        for StreamSetTime { id, position, .. } in &self.sets {
+            writer.write_u64(*id);
+            [position.clocks.latest, position.watermark].into_iter().for_each(|time| writer.write_i64(time));
+            position.write(&mut origins);
         }
         writer.length(self.progress.len());
         for Progress { stream, time, holds } in &self.progress {
@@ -498,6 +598,7 @@ impl Watermarks {
             writer.bytes.push(u8::from(*holds));
         }
         self.beginnings.write(&mut writer);
+        writer.block(&origins.bytes);
         self.forms.write(&mut writer, |set| self.set(set).is_some());
         writer
     }
@@ -513,19 +614,23 @@ impl Watermarks {
         stream_sets: &StreamSets,
     ) -> bytes::Read<Watermarks> {
         let (mut watermarks, mut reader) = (Watermarks::new(lateness), Reader::new(saved));
-        watermarks.streams[ALL_STREAMS].clock = clock.unwrap_or(NEVER);
         if !reader.is_empty() {
-            for (name, clock) in reader.list(|reader| Ok((reader.text()?, reader.read_i64()?)))? {
-                let slot = watermarks.add_stream(name.into());
-                watermarks.streams[slot].clock = clock;
-            }
-            let sets = reader.list(|reader| Ok((reader.read_u64()?, (reader.read_i64()?, reader.read_i64()?))))?;
-            watermarks.restored = sets.into_iter().collect();
+            let streams = reader.list(|reader| Ok((reader.text()?, reader.read_i64()?)))?;
+            let sets = reader.list(|reader| Ok((reader.read_u64()?, reader.read_i64()?, reader.read_i64()?)))?;
             watermarks.progress = reader.list(|reader| {
                 let stream = reader.option(Reader::text)?.map(Arc::from);
                 Ok(Progress { stream, time: reader.read_i64()?, holds: reader.take(1)?[0] != 0 })
             })?;
             watermarks.beginnings = Beginnings::read(&mut reader)?;
+            let origins = &mut Reader::new(reader.block()?);
+            watermarks.streams[ALL_STREAMS].clocks = Clocks::read(clock.unwrap_or(NEVER), origins)?;
+            for (name, latest) in streams {
+                let slot = watermarks.add_stream(name.into());
+                watermarks.streams[slot].clocks = Clocks::read(latest, origins)?;
+            }
+            for (id, latest, watermark) in sets {
+                watermarks.restored.insert(id, Position::read(latest, watermark, origins)?);
+            }
             watermarks.forms = if reader.is_empty() {
                 SeenForms::unrecorded(stream_sets.sorted().into_iter().map(|(id, _)| id))
             } else {
@@ -537,13 +642,9 @@ impl Watermarks {
     }
 }
 
-fn time_at(watermark: i64, lateness: i64) -> i64 {
-    if watermark == NEVER { NEVER } else { watermark.saturating_add(lateness) }
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct MovedWatermarks {
-    /// The stream sets, each with its new watermark.
+    /// The stream sets, each with its new settled time.
     pub(crate) sets: SmallVec<[(StreamSetId, i64); 2]>,
     /// The streams that these stream sets name.
     pub(crate) streams: SmallVec<[StreamSlot; 4]>,

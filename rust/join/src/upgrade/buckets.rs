@@ -9,7 +9,7 @@
 
 use super::layouts::read_split_layout;
 use super::records::{LegacyNames, LegacyRecords};
-use super::times::complete_watermarks;
+use super::times::{complete_watermarks, convert_bucket_watermarks};
 use crate::buckets::plan::edge_names;
 use crate::buckets::saved_plan::{self, PlanEntry, SavedPlan, identity, read_hash};
 use crate::buckets::segment;
@@ -93,12 +93,19 @@ pub fn segment(bytes: SharedBytes) -> Read<Segment> {
     Segment::new(bytes, if is_as_written { SEGMENT_AS_WRITTEN } else { segment::MAGIC })
 }
 
-/// Restores watermarks from the `clock` and the `saved` watermarks of a batch summary.
+/// Restores watermarks from the `clock`, the `saved` watermarks and the `fired` progress of a batch summary.
 ///
 /// # Errors
 /// If the bytes are malformed.
-pub fn watermarks(plan: &PartitionPlan, lateness: i64, clock: Option<i64>, saved: &[u8]) -> Read<Watermarks> {
+pub fn watermarks(
+    plan: &PartitionPlan,
+    lateness: i64,
+    clock: Option<i64>,
+    saved: &[u8],
+    fired: Option<&FiringProgress>,
+) -> Read<Watermarks> {
     let saved = complete_watermarks(plan.population(), clock, saved.into(), plan.last_without_beginning)?;
+    let saved = convert_bucket_watermarks(saved, clock, lateness, |set| Some(fired?.of(set)?.done))?;
     Watermarks::restore(lateness, clock, &saved, plan.population().stream_sets())
 }
 

@@ -12,7 +12,7 @@
 
 use super::layouts::read_split_layout;
 use super::thresholds::{SharedThresholds, TupleMerger, Upgrade};
-use super::times::complete_watermarks;
+use super::times::{complete_watermarks, convert_state_watermarks};
 use super::{steps, totals};
 use crate::engine::Engine;
 use crate::engine::saved::restore::{
@@ -151,6 +151,7 @@ fn read_state(
         head.watermarks = complete_watermarks(population, head.clock, head.watermarks, head.version)?;
         converted_values = steps::convert_tables(population, &mut tables, &mut engine.state.values);
     }
+    convert_state_watermarks(&mut head, &tables, engine.state.settings.lateness_us)?;
     let upgrade =
         if format < Format::SharedThresholds { Upgrade::new(population, SharedThresholds::None) } else { None };
     let named = upgrade.as_ref().map_or(&*population, |upgrade| &upgrade.legacy);

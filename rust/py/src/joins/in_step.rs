@@ -4,7 +4,7 @@
 //! Each reader pays as if it were alone, so its answers and its quotas do not depend on the others.
 
 use super::{Columns, JoinState, add_unreadable, outcome_dict, outcome_tables};
-use crate::arrivals::Arrivals;
+use crate::arrivals::{Arrivals, Undated};
 use crate::arrow::Chunks;
 use crate::errors::{Failed, work};
 use crate::index::{Index, ROW_SIZE, View};
@@ -57,8 +57,8 @@ fn join_one(
 
 /// Gives each document to its readers before the next one, so that all states stop after the same document.
 #[pyfunction]
-#[pyo3(signature = (states, readers, payloads, ids, timestamps_us, streams, texts, arrivals_us, now_us, trees, size_limit,
-                    follow_up_limit, time_forms=None))]
+#[pyo3(signature = (states, readers, payloads, ids, timestamps_us, streams, texts, arrivals_us, now_us, trees, undated,
+                    size_limit, follow_up_limit, time_forms=None))]
 #[allow(clippy::too_many_arguments)] // they are Python's
 pub(crate) fn join_in_step<'py>(
     py: Python<'py>,
@@ -72,12 +72,13 @@ pub(crate) fn join_in_step<'py>(
     arrivals_us: Arrivals,
     now_us: Option<Arrivals>,
     trees: Option<Trees>,
+    undated: Undated,
     size_limit: usize,
     follow_up_limit: usize,
     time_forms: Option<Chunks>,
 ) -> PyResult<(usize, Bound<'py, PyDict>)> {
     let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
-    let columns = Columns { arrivals: Some(arrivals_us), now: now_us, trees, ..columns };
+    let columns = Columns { arrivals: Some(arrivals_us), now: now_us, trees, undated, ..columns };
     let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
     if readers.len() != count || readers.iter().flatten().any(|reader| *reader >= states.len()) {
         return Err(PyValueError::new_err("readers must have a list of places in states for each document"));

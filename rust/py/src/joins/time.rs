@@ -17,9 +17,9 @@ pub(super) type Pending = (usize, Vec<(Vec<String>, i64)>);
 /// For each input that is not caught up: its stream, how far it has been read, and whether it holds the watermark.
 pub(crate) type Inputs = Vec<(Option<String>, Option<i64>, bool)>;
 
-/// A stream set's id, streams, largest timestamp, watermark and earliest due time, whether it has absences, and
-/// whether it has had only dates.
-pub(super) type StreamSet = (u64, Vec<Option<String>>, Option<i64>, Option<i64>, Option<i64>, bool, bool);
+/// A stream set's id, streams, largest timestamp, watermark and earliest due time, whether it has absences,
+/// whether it has had only dates, and its lateness.
+pub(super) type StreamSet = (u64, Vec<Option<String>>, Option<i64>, Option<i64>, Option<i64>, bool, bool, i64);
 
 pub(crate) fn progress_of(inputs: Inputs) -> Vec<Progress> {
     let progress = |(stream, time, holds): (Option<String>, Option<i64>, bool)| Progress {

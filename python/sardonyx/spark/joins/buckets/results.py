@@ -100,7 +100,7 @@ def join_times(reports: Sequence[Mapping[str, Any]]) -> JoinTimes:
     times: dict[int | None, tuple[int | None, int | None]] = {}
     first_us = _AT_ONCE_US if must_fire_again(reports) else None
     for report in reports:
-        for set_id, clock_us, due_us in report["stream_sets"]:
+        for set_id, clock_us, due_us, _ in report["stream_sets"]:
             _, known_us = times.get(set_id, (None, first_us))
             times[set_id] = clock_us, min((each for each in (known_us, due_us) if each is not None), default=None)
     return times

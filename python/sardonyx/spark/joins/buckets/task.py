@@ -109,21 +109,17 @@ class BucketTask:
         arrival_us = self.witnesses.arrival_us
         for documents, witnesses, errors in self.witnesses.portions(joins, (tuple(each.columns) for each in batches)):
             readable, failures = documents.select(["stream", "timestamp"]).take(witnesses["document"]), [errors]
-            lacks = are_undated(readable, self.witnesses.state["timestamps"])
-            others = witnesses.filter(pc.invert(lacks)) if lacks.true_count else witnesses
-            for undated, own in ((False, others), (True, witnesses.filter(lacks))):
-                start = 0
-                while rest := own.slice(start, ROUTED_DOCUMENTS):
-                    taken, parcels, clocks, refused = plan.route(
-                        settings, rest, self.buckets, arrival_us, PACKET_BYTES, undated
-                    )
-                    start += taken
-                    failures.append(refused)
-                    for key, rank, entry in clocks:
-                        extremes[key] = max(extremes.get(key, (rank, entry)), (rank, entry))
-                    for parcel, more in zip(pending.values(), parcels, strict=True):
-                        parcel.extend(more)
-                    yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
+            flagged = witnesses.append_column("undated", are_undated(readable, self.witnesses.state["timestamps"]))
+            start = 0
+            while rest := flagged.slice(start, ROUTED_DOCUMENTS):
+                taken, parcels, clocks, refused = plan.route(settings, rest, self.buckets, arrival_us, PACKET_BYTES)
+                start += taken
+                failures.append(refused)
+                for key, rank, entry in clocks:
+                    extremes[key] = max(extremes.get(key, (rank, entry)), (rank, entry))
+                for parcel, more in zip(pending.values(), parcels, strict=True):
+                    parcel.extend(more)
+                yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
             for content in _pack(_marked(error_rows(documents["document_id"], rows)) for rows in failures if rows):
                 yield _batch([(SERIAL, UNIQUE, content)])
         for parcel in pending.values():
@@ -155,7 +151,7 @@ class BucketTask:
         time = plan.time(lateness_us) if state is None else state.time(plan, lateness_us)
         segments = None if state is None else state.segments()
         settings = Extractor(self.witnesses.state).compiled
-        batch = (parcels, number, self.buckets, self.witnesses.arrival_us, False)
+        batch = (parcels, number, self.buckets, self.witnesses.arrival_us)
         timing = (self.progress, self.advance_us, self.has_clock, self.advances)
         bucket = plan.bucket(settings, *batch, time, segments, *timing, void)
         has_repeated, warnings = False, Counter[JoinWarning]()

@@ -110,7 +110,7 @@ pub(crate) struct SavedTables<'b> {
     pattern_nodes: Vec<StableName>,
     pub(crate) operands: Vec<StableName>,
     /// The stream, the id and the timestamp.
-    documents: Vec<(Option<Arc<str>>, Arc<str>, i64)>,
+    pub(crate) documents: Vec<(Option<Arc<str>>, Arc<str>, i64)>,
     pub(crate) values: Vec<Cow<'b, [u8]>>,
 }
 

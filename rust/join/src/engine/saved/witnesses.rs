@@ -132,7 +132,7 @@ fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<
     Ok(Witnesses { tuples, unsearched, doubts, ..Witnesses::default() })
 }
 
-/// Rebuilds an extracted document from its metadata and its encoded witnesses.
+/// Rebuilds a dated document from its metadata and its encoded witnesses.
 ///
 /// # Errors
 /// As [`decode_witnesses`].
@@ -151,6 +151,7 @@ pub fn decode_document<'b>(
         stream,
         id,
         time,
+        is_undated: false,
         arrival,
         now: if arrival == i64::MAX { time } else { arrival },
         version: population.version(),

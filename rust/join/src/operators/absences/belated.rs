@@ -99,7 +99,7 @@ impl ReportedAbsences {
         while let Some((key @ (_, due, _), set)) = self.order.front().copied()
             && (self.order.len() > MAX_ABSENCES
                 || state.watermarks.set(set).is_none()
-                || due < state.watermarks.watermark(set))
+                || due < state.watermarks.settled(set))
         {
             self.order.pop_front();
             self.by_key.remove(&key);

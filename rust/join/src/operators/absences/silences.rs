@@ -137,7 +137,7 @@ impl SilenceBatch {
             let (set, end) = (query.stream_set, time.saturating_add(query.key.window));
             // With frontiers, a late document still opens its deadlines.
             let may_tie =
-                !is_final && (time >= operator.state.watermarks.watermark(set) || operator.waiting.frontiers.is_used);
+                !is_final && (time >= operator.state.watermarks.settled(set) || operator.waiting.frontiers.is_used);
             let mut chosen = vec![Vec::new(); witnesses.len()];
             for number in query.subscriptions.iter().copied() {
                 let subscription = &population.subscriptions()[number];

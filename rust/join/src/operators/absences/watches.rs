@@ -6,13 +6,14 @@
 use super::AbsenceOperator;
 use super::equal_pairs::PairMarks;
 use super::late_documents::LateRequests;
-use super::packed::PackedWatches;
+use super::packed::{FlatTuple, PackedWatches};
 use super::silences::ReportedSilences;
 use crate::collections::slab::Slab;
 use crate::ids::TupleId;
 use crate::plan::absences::shapes::{Awaited, ShapeMember};
 use crate::plan::parts::SourceId;
 use crate::plan::streams::stream_sets::StreamSetId;
+use crate::state::State;
 use crate::state::results::query_result::OutputNodes;
 use crate::state::tuples::tuple::DocumentId;
 use crate::time::StreamSetQueues;
@@ -200,6 +201,16 @@ impl Watches {
     /// Only for buckets, where no tuple is packed.
     pub(crate) fn left_tuple(&self, id: WatchId) -> TupleId {
         self.by_id[id].left
+    }
+
+    /// The timestamp of the left tuple, which may be packed.
+    pub(crate) fn left_time(&self, id: WatchId, state: &State) -> i64 {
+        let watch = &self.by_id[id];
+        if watch.packed.is_empty() {
+            state.tuples[watch.left].time
+        } else {
+            FlatTuple::from_packed(&watch.packed).time()
+        }
     }
 
     pub(crate) fn left_tuples(&self) -> impl Iterator<Item = TupleId> {

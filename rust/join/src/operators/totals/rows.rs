@@ -252,7 +252,7 @@ impl TotalOperator<'_> {
         let DocumentRows { time, since, version, rows, unreadable, excluded, .. } = rows;
         self.totals.sync_with(population, &mut self.state.timers);
         for (grouping, key, series_rows) in rows {
-            let watermark = self.state.watermarks.watermark(grouping.stream_set);
+            let watermark = self.state.watermarks.settled(grouping.stream_set);
             let is_past = time < watermark;
             let series = self.totals.find_or_add_series(&grouping, &key);
             for row in series_rows {

@@ -314,6 +314,17 @@ impl TotalState {
         }
     }
 
+    /// The timestamp of the first value or moment of a series.
+    pub(crate) fn first_time(&self, id: SeriesId) -> Option<i64> {
+        self.entries[id].series.time(0).or_else(|| self.first_moment(id))
+    }
+
+    /// Whether a moment before `time` waits for its timer.
+    pub(crate) fn is_open_before(&self, id: SeriesId, time: i64) -> bool {
+        let earlier = self.moments.range((id, i64::MIN)..(id, time)).rev().map(|(_, moment)| moment);
+        earlier.take_while(|moment| !moment.is_appended).any(Moment::is_open)
+    }
+
     fn first_moment(&self, id: SeriesId) -> Option<i64> {
         self.moments.range(moments_of(id)).next().map(|((_, time), _)| *time)
     }
