@@ -11,7 +11,7 @@ from datetime import datetime
 from functools import partial
 
 from sardonyx.joins.output import TIME_WARNINGS, JoinWarning
-from sardonyx.model import Document, from_microseconds
+from sardonyx.model import Document
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.transactions import PublishSession
 from sardonyx.service.clock import Clock
@@ -97,7 +97,7 @@ class Joins:
         self._timekeeper = Timekeeper(store, deadlines, outages, broker_settings.joins, clock, retry_seconds)
         self._pacing: Pacing = Pacing(store, settings, deadlines, self._timekeeper, conditions)
         self._read_order = ReadOrder(population, tenants, deadlines, self._timekeeper, conditions, clock)
-        self._stamper = Stamper(settings.broker.joins, clock, self._timekeeper, self._read_order.notes)
+        self._stamper = Stamper(settings.broker.joins, clock, self._read_order.notes)
 
         self._commits = JoinCommits(
             population, session, deadlines, self._timekeeper, self._read_order, clock, hooks.count_notifications
@@ -283,9 +283,7 @@ class Joins:
                 self._notices.conditions.about().event("stream-warning", text, cause=kind, logs=False)
         self._unreported.update(self._deadlines.take_warnings())
         for warning in sorted(self._unreported):
-            # A notice with the time of the operator's joins makes no document late for them.
-            clock_us = self._population.broker.joins.clock_us
-            await self._notices.about_join(warning, None if clock_us is None else from_microseconds(clock_us))
+            await self._notices.about_join(warning)
             self._unreported.discard(warning)
 
     def report_backlogs(self, *, is_last: bool = False) -> None:

@@ -17,7 +17,6 @@ from sardonyx.model import Document, Stamp, to_microseconds
 from sardonyx.service.clock import Clock
 from sardonyx.service.joins.time.input_reports import BatchProgress
 from sardonyx.service.joins.time.read_notes import ReadNotes
-from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.settings import JoinSettings
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.pipelines import Unjoined
@@ -53,10 +52,9 @@ class Stamper:
     that overtook each other would make each other late.
     """
 
-    def __init__(self, settings: JoinSettings, clock: Clock, timekeeper: Timekeeper, notes: ReadNotes) -> None:
+    def __init__(self, settings: JoinSettings, clock: Clock, notes: ReadNotes) -> None:
         self._settings = settings
         self._clock = clock
-        self._timekeeper = timekeeper
         self._notes = notes
         self._arrival_clock = ArrivalClock(settings.ahead)
 
@@ -90,10 +88,7 @@ class Stamper:
         is_dated: dict[str, bool] = {}
         undated_positions = []
         for position, document in enumerate(dated):
-            if document.stream == NOTICES and (held_at := self._timekeeper.time_for_notices()) is not None:
-                # An outage causes notices, and these must not make its backlog late.
-                dated[position] = replace(document, timestamp=held_at)
-            elif is_undated(document, self._settings):
+            if is_undated(document, self._settings):
                 undated_positions.append(position)
                 is_dated[document.stream or ""] = False
             elif document.stream != NOTICES and not prefix_in(document.stream):

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from datetime import datetime
 
 from sardonyx import _core
 from sardonyx.joins.outline import JoinOutline
-from sardonyx.model import Document, from_microseconds
+from sardonyx.model import Document
 from sardonyx.service.joins.engines.deadlines import Deadlines, RunningJoin
 from sardonyx.service.joins.time.outages import Input
 from sardonyx.service.joins.time.read_order import ReadOrder
@@ -17,7 +16,6 @@ from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.details import Outage
-from sardonyx.store.joins.join_snapshots import OPERATOR
 
 __all__ = ["JoinStatus"]
 
@@ -112,7 +110,7 @@ class JoinStatus:
         """If the states of all tenants exceed their memory, the joins to suspend, each with the reason."""
         return self._tenant_joins.measure()
 
-    # For sources and notices
+    # For sources
 
     def readers(self, documents: Sequence[Document]) -> dict[int, set[str]]:
         """By position, the owners whose joins would read a document."""
@@ -130,13 +128,6 @@ class JoinStatus:
             for stream_set in broker.joins.stream_sets()
             if stream_set.clock_us is not None
         )
-
-    def notice_timestamp(self) -> datetime | None:
-        """A timestamp with which a notice moves the watermark of no join of all streams; None if there is none."""
-        engine = self._deadlines.engine(OPERATOR)
-        if engine is None or not any(None in stream_set.streams for stream_set in engine.stream_sets()):
-            return None
-        return from_microseconds(engine.clock_us or 0)
 
     # For registration
 

@@ -102,8 +102,8 @@ class Notices:
         elif topic in _STREAM_TOPICS or topic.startswith(REPAIRED):
             self.conditions.about("", document.stream or "").event("stream-warning", text, cause=topic, logs=False)
 
-    async def report_conditions(self, timestamp: Callable[[], datetime | None]) -> None:
-        """Publish the due notices about conditions that have begun or ended. `timestamp` may block."""
+    async def report_conditions(self) -> None:
+        """Publish the due notices about conditions that have begun or ended."""
         async with self._conditions_lock:
             for due in self.conditions.due():
                 if (owner := self._tenants.get(tenant_of(due.prefix))) is None:
@@ -111,12 +111,12 @@ class Notices:
                     continue
                 # The notice's id derives from the stored times, so that it is not published again after a crash.
                 await asyncio.to_thread(self.conditions.save)
-                await self._publish_due(owner, due, await asyncio.to_thread(timestamp))
+                await self._publish_due(owner, due)
                 self.conditions.mark_told(due)
             if not self.conditions.is_saved:
                 await asyncio.to_thread(self.conditions.save)
 
-    async def _publish_due(self, owner: Owner, due: DueNotice, timestamp: datetime | None) -> None:
+    async def _publish_due(self, owner: Owner, due: DueNotice) -> None:
         (key, first), noun = next(iter(due.conditions.items())), KINDS[due.kind].noun
         labels = await asyncio.to_thread(subject_labels, self._store, due.conditions)
         about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due, labels)}
@@ -124,7 +124,7 @@ class Notices:
         about |= {"cause": key.cause} if due.kind == "dead-letters" else {}
         identity = "\n".join(f"{key} {condition.since.isoformat()}" for key, condition in due.conditions.items())
         name = CONDITION_ID + notification_id(owner.scope.stored(about["kind"]), identity)
-        await self._publish_once(owner, about, first.since, text_of(due, labels), [], timestamp, name)
+        await self._publish_once(owner, about, first.since, text_of(due, labels), [], name)
         _notice_log.info("notice%s: %s", f" for tenant {owner.tenant_id}" if owner.tenant_id else "", about["title"])
 
     async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:
@@ -157,9 +157,7 @@ class Notices:
             owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
         )
 
-    async def about_skipped(
-        self, subscription_id: str, version: int, since: datetime, lines: Sequence[str], timestamp: datetime | None
-    ) -> None:
+    async def about_skipped(self, subscription_id: str, version: int, since: datetime, lines: Sequence[str]) -> None:
         """Notify a rule, and no other subscription, of the documents that it cannot read.
 
         A rule gets only a few such notices on one UTC day, and the last says so. Their ids keep count across restarts.
@@ -170,10 +168,10 @@ class Notices:
         for count in range(1, _SKIPPED_PER_DAY + 1):
             name = READER_NOTICE_ID + notification_id(subscription_id, f"{version} {self._clock.now().date()} {count}")
             text += f"\n{_LAST_SKIPPED}" if count == _SKIPPED_PER_DAY else ""
-            if await self._publish_once(owner, about, since, text, [subscription_id], timestamp, name):
+            if await self._publish_once(owner, about, since, text, [subscription_id], name):
                 return
 
-    async def about_join(self, warning: JoinWarning, timestamp: datetime | None) -> None:
+    async def about_join(self, warning: JoinWarning) -> None:
         """Report a warning about a join to its owner. The notice is not delivered as a notification of that join."""
         owner = self._tenants.owner_of(warning.subject)
         name = owner.scope.shown(warning.subject)
@@ -181,10 +179,10 @@ class Notices:
         text = _JOIN_WARNINGS[warning.kind].format(name)
         if warning.kind in ("belated_reply", "uncertain_result", "unreadable_value"):
             day = self._clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
-            await self._publish_once(owner, about, day, text, [], timestamp)
+            await self._publish_once(owner, about, day, text, [])
         elif (known := await asyncio.to_thread(Queries(self._store, scope=owner.scope).subscription, name)) is not None:
             # The notice's id derives from the time of the registration, so each registration gets only one.
-            await self._publish_once(owner, about, known.changed_at, text, [], timestamp)
+            await self._publish_once(owner, about, known.changed_at, text, [])
 
     async def about_stalled_sources(self, outages: Sequence[Outage]) -> None:
         """Report the sources that joins have stopped waiting for, once for each outage."""
@@ -239,7 +237,7 @@ class Notices:
 
     async def _publish_once(
         self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str],
-        timestamp: datetime | None = None, name: str | None = None,
+        name: str | None = None,
     ) -> bool:  # fmt: skip
         """Publish a notice with the id `name`, unless it exists. The default id derives from `about` and `since`.
 
@@ -252,7 +250,7 @@ class Notices:
         name = name or _document_id(owner.scope, about, since)
         if await asyncio.to_thread(Queries(self._store, scope=owner.scope).document_number, NOTICES, name) is not None:
             return False
-        notice = Document(name, payload, owner.scope.stored_stream(NOTICES), timestamp)
+        notice = Document(name, payload, owner.scope.stored_stream(NOTICES))
         await self._publish([notice], {name: subscription_ids})
         return True
 

@@ -100,7 +100,6 @@ class InputReports:
     """
 
     def __init__(self, settings: JoinSettings) -> None:
-        self._lateness_us = microseconds(settings.lateness)
         self._holds = Holds(settings)
         self._by_owner: dict[str, dict[str | None, _InputGroup]] = {}
         """The inputs by owner and stream, slowest first. The stream None has the inputs that may carry any stream."""
@@ -166,7 +165,9 @@ class InputReports:
         readers: dict[str | None, list[StreamSet]] = {}
         clocks: dict[int, int] = {}
         counted = arrivals.largest_us
+        lateness_us = 0
         for stream_set in all_sets:
+            lateness_us = max(lateness_us, stream_set.lateness_us)
             for stream in [None] if None in stream_set.streams else stream_set.streams:
                 readers.setdefault(stream, []).append(stream_set)
             clocks[stream_set.stream_set_id] = clock_us = (
@@ -174,9 +175,9 @@ class InputReports:
             )
             if any(map(stream_set.reads, arrivals.streams)):
                 clocks[stream_set.stream_set_id] = max(clock_us, arrivals.last_us)
-                if clock_us - self._lateness_us > arrivals.first_us:
+                if clock_us - stream_set.lateness_us > arrivals.first_us:
                     counted = {}  # documents are joined one by one, so the first would make the others late
-        advanced_us = None if until_us is None else until_us + self._lateness_us
+        advanced_us = None if until_us is None else until_us + lateness_us
         horizon_us = max(
             bound_us for bound_us in (engine.clock_us, arrivals.last_us, advanced_us) if bound_us is not None
         )

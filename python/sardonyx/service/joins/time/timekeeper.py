@@ -25,7 +25,6 @@ from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store
 from sardonyx.store.details import Outage
 from sardonyx.store.joins import uptime
-from sardonyx.store.scope import NOTICES
 from sardonyx.store.service.bypasses import BypassDetector
 
 __all__ = ["MOST_LISTED", "OpenDeadlines", "Pending", "Timekeeper"]
@@ -280,11 +279,11 @@ class Timekeeper:
         since_us = to_microseconds(outage.since)
         if outage.cause != "down":
             return since_us
-        since_us -= microseconds(self._settings.lateness + self._settings.grace)  # these deadlines had not fired yet
+        waiting = [stream_set for stream_set in engine.stream_sets() if stream_set.has_absences]
+        lateness_us = max((stream_set.lateness_us for stream_set in waiting), default=0)
+        since_us -= lateness_us + microseconds(self._settings.grace)  # these deadlines had not fired yet
         watermarks_us = [
-            stream_set.watermark_us
-            for stream_set in engine.stream_sets()
-            if stream_set.has_absences and any(map(stream_set.reads, self.pauses.dated))
+            stream_set.watermark_us for stream_set in waiting if any(map(stream_set.reads, self.pauses.dated))
         ]
         latest_us = max(filter(None, watermarks_us), default=since_us)
         return latest_us if since_us - microseconds(_OLD_DATA) <= latest_us < since_us else since_us
@@ -303,7 +302,7 @@ class Timekeeper:
     def _replays_before(self, owner: str, stream_set: StreamSet, moment: datetime) -> bool:
         """Whether a stream set reads old data, whose time and deadlines are long before a moment of the wall clock."""
         idle = self._idle_of(owner, stream_set).seeing(stream_set.clock_us, self._uptime.total_us)
-        if (time_us := self._idle_time_us(idle)) is None or not any(map(stream_set.reads, self.pauses.dated)):
+        if (time_us := self._idle_time_us(stream_set, idle)) is None or not any(map(stream_set.reads, self.pauses.dated)):
             return False
         return max(time_us, stream_set.next_deadline_us or time_us) < to_microseconds(moment - _OLD_DATA)
 
@@ -432,19 +431,23 @@ class Timekeeper:
             return to_microseconds(read_at)
         waiting = (stream_set for stream_set in self._sets_at_tick.get(owner, ()) if stream_set.has_absences)
         readers = (stream_set for stream_set in waiting if stream is None or stream_set.reads(stream))
-        times = [time_us for reader in readers if (time_us := self._time_at(owner, reader, read_at)) is not None]
+        times_us = [
+            time_us - reader.lateness_us
+            for reader in readers
+            if (time_us := self._time_at(owner, reader, read_at)) is not None
+        ]
         choose = min if self.pauses.is_held_up(owner, stream) else max
-        return choose(times) - microseconds(self._settings.lateness) if times else None
+        return choose(times_us, default=None)
 
     def _time_at(self, owner: str, stream_set: StreamSet, moment: datetime) -> int | None:
         """The time of a stream set at a moment, before `lateness` is subtracted; None if it had no document then."""
         lag_us = max(microseconds((self._running_at or moment) - moment), 0)
         history = self._histories.get((owner, stream_set.stream_set_id))
         idle = Idle() if history is None else history.before(self._uptime.total_us - lag_us)
-        if idle.clock_us is None or (time_us := self._idle_time_us(idle, lag_us)) is None:
+        if idle.clock_us is None or (time_us := self._idle_time_us(stream_set, idle, lag_us)) is None:
             return None
         # `grace` is for the time that passes without documents, not for the watermark that documents have set.
-        return max(time_us + microseconds(self._settings.lateness), idle.clock_us)
+        return max(time_us + stream_set.lateness_us, idle.clock_us)
 
     def _idle_of(self, owner: str, stream_set: StreamSet) -> Idle:
         """The `Idle` of a stream set at the last tick."""
@@ -498,13 +501,14 @@ class Timekeeper:
             owner_lags = [lags[prefix] for prefix in {"", owner} if prefix in lags]
             # A deadline that documents have passed during a hold fires as soon as the hold allows, without `grace`.
             clock_us = stream_set.clock_us
-            passed_us = next_us if clock_us is None else clock_us - microseconds(self._settings.lateness)
+            passed_us = next_us if clock_us is None else clock_us - stream_set.lateness_us
             lag_us = (
                 _longest_lag(owner_lags, self._streams_of(owner, stream_set))
                 if next_us < max(time_us, passed_us)
                 else None
             )
-            read_us = None if lag_us is None else self._idle_time_us(self._idle_of(owner, stream_set), lag_us)
+            idle = self._idle_of(owner, stream_set)
+            read_us = None if lag_us is None else self._idle_time_us(stream_set, idle, lag_us)
             if read_us is not None and next_us < max(read_us, passed_us):
                 due.append(DueDeadlines(owner, max(read_us, passed_us), [stream_set.stream_set_id]))
         return due
@@ -559,15 +563,15 @@ class Timekeeper:
         """Each stream set with an open deadline: its owner, its first due time, and its idle time."""
         for owner, broker in self._deadlines.brokers():
             for stream_set in broker.joins.stream_sets() if broker.joins.next_deadline_us is not None else ():
-                time_us = self._idle_time_us(self._idle_of(owner, stream_set))
+                time_us = self._idle_time_us(stream_set, self._idle_of(owner, stream_set))
                 if stream_set.next_deadline_us is not None and time_us is not None:
                     yield owner, stream_set, stream_set.next_deadline_us, time_us
 
-    def _idle_time_us(self, idle: Idle, lag_us: int = 0) -> int | None:
+    def _idle_time_us(self, stream_set: StreamSet, idle: Idle, lag_us: int = 0) -> int | None:
         """The time to advance to. Downtime does not carry it beyond the present."""
-        if idle.clock_us is None or (time_us := idle.time_us(self._settings, self._uptime.total_us)) is None:
+        if (time_us := idle.time_us(self._settings, self._uptime.total_us, stream_set.lateness_us)) is None:
             return None
-        margin_us = lag_us + microseconds(self._settings.lateness + self._settings.grace)
+        margin_us = lag_us + stream_set.lateness_us + microseconds(self._settings.grace)
         latest_us = to_microseconds(self._running_at or self._started_at) - margin_us
         return max(time_us - lag_us, min(self.recovery.with_downtime(idle, time_us - lag_us), latest_us))
 
@@ -631,18 +635,6 @@ class Timekeeper:
     def _holding_outages(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
         outages = [source.outage for source in self.outages.progress() if source.outage is not None and source.holds]
         return tuple(visible_outages(outages, streams, owner))
-
-    def time_for_notices(self) -> datetime | None:
-        """A timestamp with which a notice moves no watermark of joins that wait for a source. Thread-safe; it blocks.
-
-        None if there are no such joins.
-        """
-        if (engine := self._deadlines.engine("")) is None or not self._holding_outages("", None):
-            return None
-        readers = (stream_set for stream_set in engine.stream_sets() if stream_set.reads(NOTICES))
-        held = (reader for reader in readers if self._holding_outages("", self._streams_of("", reader)))
-        clock_us = min((reader.clock_us for reader in held if reader.clock_us is not None), default=None)
-        return None if clock_us is None else _moment(clock_us)
 
     def held_streams(self) -> dict[tuple[str, ...], bool]:
         """Whether time is held, for each stream with a source and each cause. "" means all streams. Thread-safe."""
