@@ -88,7 +88,6 @@ class Admission:
             }
             documents = (document for request in self._requests for document in request.documents)
             self._commits.sample_copies.request_rebuilds(transaction.connection, streams, documents)
-            self._commits.dated_samples.request_rebuilds(transaction.connection)
         return self._commits.take_part(transaction)
 
     def write(self, transaction: PublishTransaction, published: Sequence[Published]) -> None:

@@ -14,7 +14,6 @@ from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.transactions import PublishSession
 from sardonyx.service.clock import Clock
-from sardonyx.service.joins.dated_samples import DatedSamples
 from sardonyx.service.joins.details.describer import Describer
 from sardonyx.service.joins.details.overtaking import OvertakingSearch
 from sardonyx.service.joins.engines.deadlines import Deadlines
@@ -55,7 +54,6 @@ class JoinCommits:
         self.timekeeper = timekeeper
         self.count_notifications = count_notifications
         self.sample_copies = SampleCopies()
-        self.dated_samples = DatedSamples(deadlines, timekeeper.pauses)
         self._clock = clock
         self._read_order = read_order
         self._overtaking = OvertakingSearch()

@@ -38,10 +38,6 @@ _GAP = (
 )
 _DELETED = "are past keep_days"
 _UNWANTED = "were stored only if a subscription wanted them at the time"
-_DATED = (
-    "The join no longer includes the uploaded samples, because the documents of the stream {!r} have timestamps, and "
-    "samples have none"
-)
 _FULL = "the join has started from the stored documents, but the limit of the join state had no room for all of them"
 _PUBLISHER = (
     "the join that publishes {!r} was rebuilt, but this join gets its results without its earlier documents; for one "
@@ -160,7 +156,7 @@ class Rebuilds:
         settled = {}
         copies = {}
         if broker is not None and broker.index.join_meaning(rows[0].subscription_id) is not None:
-            if self._exclude_samples(rows[0]) or running is None or running[0].broker is not broker:
+            if running is None or running[0].broker is not broker:
                 replay = self._new_replay(Replay, owner, broker, rows)
                 running = (replay, replay.steps())
             replay, steps = running
@@ -176,20 +172,6 @@ class Rebuilds:
         with self._store.writing() as connection:
             included_samples.save_copies(connection, rows[0].subscription, copies)
             join_rebuilds.finish(connection, rows, settled)
-        return True
-
-    def _exclude_samples(self, rebuild: Any) -> bool:
-        """Exclude the samples of a join that reads a stream with timestamps, and return whether it had any."""
-        if rebuild.subscription not in self._with_samples:
-            return False
-        if (stream := self._commits.dated_samples.dated_stream(rebuild)) is None:
-            return False
-        text = _DATED.format(stream)
-        self._conditions.about(rebuild.subscription_id).event("subscription-rebuilt", text, cause="samples")
-        self._conditions.save()
-        with self._store.writing() as connection:
-            included_samples.exclude(connection, rebuild.subscription)
-        self._with_samples.remove(rebuild.subscription)
         return True
 
     def _selective_streams(self) -> Collection[str]:

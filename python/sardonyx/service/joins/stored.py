@@ -79,7 +79,6 @@ class StoredDocuments:
             with self._commits.transaction() as transaction:
                 uptime.save_dated(transaction.connection, self._timekeeper.pauses.unsaved)
                 self._commits.sample_copies.request_rebuilds(transaction.connection, is_dated, documents[:count])
-                self._commits.dated_samples.request_rebuilds(transaction.connection)
                 pipelines.save_stamps(transaction.connection, numbers[:count], stamps)
                 notified = self._session.joined(transaction, documents[:count], numbers[:count], matches)
                 pipelines.mark_joined(transaction.connection, numbers[:count])

@@ -244,7 +244,7 @@ class ReplySearch:
     def _join(self, engine: JoinEngine, document: Document, stamp_us: int) -> JoinOutput:
         """Join a document with a timestamp that `datetime` may not hold."""
         arrived = self._reception.receive([document], self._account.clock.now())
-        arrived = arrived._replace(timestamps_us=pa.array([stamp_us], pa.int64()), arrivals_us=None)
+        arrived = arrived._replace(timestamps_us=pa.array([stamp_us], pa.int64()), arrivals_us=None, undated=False)
         return engine.join(arrived)
 
 

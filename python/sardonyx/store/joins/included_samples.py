@@ -22,7 +22,6 @@ __all__ = [
     "SAMPLE_ID",
     "as_document",
     "awaited_streams",
-    "exclude",
     "find",
     "id_in_join",
     "include",
@@ -32,7 +31,6 @@ __all__ = [
     "number_in",
     "of_join",
     "read",
-    "running_joins",
     "save_copies",
 ]
 
@@ -80,7 +78,7 @@ def include(connection: sa.Connection, scope: Scope, subscription_id: str, strea
     is_read = sa.true() if None in streams else _sample.stream.in_(streams)
     rows = sa.select(sa.literal(number, sa.BigInteger), _sample.number).where(samples.is_listed(scope), is_read)
     rows = rows.where(_sample.owner == scope.prefix)
-    exclude(connection, number)
+    connection.execute(sa.delete(tables.included_sample).filter_by(subscription=number))
     connection.execute(sa.insert(tables.included_sample).from_select(["subscription", "sample"], rows))
 
 
@@ -126,17 +124,6 @@ def joins_with(connection: sa.Connection, numbers: Collection[int]) -> list[str]
     """The ids of the running joins that include any of some samples."""
     query = sa.select(_subscription.subscription_id).where(_IS_OWN, _IS_IN_FORCE, _included.sample.in_(numbers))
     return list(connection.scalars(query.where(_subscription.suspended_at.is_(None)).distinct()))
-
-
-def running_joins(connection: sa.Connection) -> Sequence[Any]:
-    """The `subscription_id` and `is_isolated` of each running join that includes samples."""
-    query = sa.select(*_subscription["subscription_id", "is_isolated"]).where(_IS_OWN, _IS_IN_FORCE, _IS_STORED)
-    return connection.execute(query.where(_subscription.suspended_at.is_(None)).distinct()).all()
-
-
-def exclude(connection: sa.Connection, subscription: int) -> None:
-    """Let the later replays of the join with a number read no samples."""
-    connection.execute(sa.delete(tables.included_sample).filter_by(subscription=subscription))
 
 
 def awaited_streams(connection: sa.Connection) -> set[str]:

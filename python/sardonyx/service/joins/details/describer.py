@@ -74,6 +74,8 @@ class _JoinFacts(NamedTuple):
     paused: PausedWindow
     downtime_in_pause: Collection[Outage]
     """The outages in which the service was down while the user had paused the join."""
+    lateness: timedelta
+    """None of the setting applies while the join has had only undated documents."""
 
     def look_back_start(self, moment: datetime) -> datetime:
         """The start of a look-back from `moment`, which must be after 1970. Other windows start at `moment` itself."""
@@ -222,8 +224,9 @@ class Describer:
         Unless lateness or an input holds the watermark, a `NEXT` pair fires with its document, like any match. A result
         with a quiet period always waits.
         """
-        may_have = self._settings.lateness or not any(name in new for name in pair.documents)
-        return bool((may_have or self._is_quiet(pair.subscription_id)) and self._join(pair.subscription_id))
+        may_have = self._is_quiet(pair.subscription_id) or not any(name in new for name in pair.documents)
+        join = self._join(pair.subscription_id) if may_have or self._settings.lateness else None
+        return join is not None and bool(may_have or join.lateness)
 
     def _with_uncertainty(self, notification: Notification, details: Details) -> Details:
         """Add the notification's uncertainty, and the outages of the sources for which its join stopped waiting."""
@@ -294,7 +297,8 @@ class Describer:
         if None not in (feeding := {right, *outline.origins}):
             awaited = [name for name in filter(None, feeding) if streams is None or name in streams]
         outages = list(visible_outages(self._outages, streams, owner))
-        opened = self._earliest_opening(outages, (outline.window_us or 0) / 1e6)
+        lateness = timedelta(microseconds=found.lateness_us)
+        opened = self._earliest_opening(outages, (outline.window_us or 0) / 1e6 + lateness.total_seconds())
         try:
             wording = Wording(broker[subscription_id], outline, broker.settings.limits)
         except UnknownSubscriptionError:  # it has just been suspended
@@ -304,7 +308,7 @@ class Describer:
         downtime = [outage for outage in outages if outage.cause == "down"]
         pause = self._lookup.last_pause(subscription_id) if downtime else None
         in_pause = [outage for outage in downtime if pause and outage.until and pause[0] <= outage.until <= pause[1]]
-        return _JoinFacts(outline, stream, candidates, owner, awaited, outages, opened, wording, paused, in_pause)
+        return _JoinFacts(outline, stream, candidates, owner, awaited, outages, opened, wording, paused, in_pause, lateness)
 
     def _streams(self, timed: Sequence[Notification]) -> set[str] | None:
         joins = filter(None, map(self._join, {notification.subscription_id for notification in timed}))
@@ -395,7 +399,7 @@ class Describer:
     def _start_of_total(self, join: _JoinFacts, due: datetime, arrival: datetime | None) -> datetime:
         """When the window of a total began by the wall clock, which the timestamps of old data do not show."""
         start = datetime.fromtimestamp(max(join.opened, 0), UTC)
-        is_on_time = arrival is not None and arrival - due <= self._settings.lateness + self._settings.grace
+        is_on_time = arrival is not None and arrival - due <= join.lateness + self._settings.grace
         return min(start, max(join.paused.opened(due), _EPOCH)) if is_on_time else start
 
     def _outages_in_window(
@@ -409,8 +413,9 @@ class Describer:
             return (outage for outage in outages if not self._is_harmless_backlog(outage, join))
         window = (join.paused.opened(due), due)
         dated = self._timekeeper.pauses.dated
+        delay = join.lateness + self._settings.grace
         return (
-            outage for outage in outages if may_affect(outage, window, arrival, join.awaited, dated, self._settings)
+            outage for outage in outages if may_affect(outage, window, arrival, join.awaited, dated, delay)
         )
 
     def _is_harmless_backlog(self, outage: Outage, join: _JoinFacts) -> bool:
@@ -596,9 +601,9 @@ class Describer:
                 details = described[absence.notification_id]
                 described[absence.notification_id] = replace(details, caveat=starts[name].caveat(absence.due))
 
-    def _earliest_opening(self, outages: Sequence[Outage], window: float) -> float:
+    def _earliest_opening(self, outages: Sequence[Outage], open_seconds: float) -> float:
         """The earliest POSIX time at which a deadline that fires now may have been opened."""
-        waited = window + (self._settings.lateness + self._settings.grace).total_seconds()
+        waited = open_seconds + self._settings.grace.total_seconds()
         opened = self._clock.now().timestamp() - waited
         for outage in outages:
             if outage.cause == "down" and outage.until is not None and outage.until.timestamp() >= opened:

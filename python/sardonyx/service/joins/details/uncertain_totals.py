@@ -8,7 +8,6 @@ from datetime import datetime, timedelta
 from decimal import Decimal
 
 from sardonyx.joins.outline import Formula, JoinOutline
-from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Outage
 
 __all__ = ["may_affect", "may_depend_on_absence"]
@@ -49,16 +48,16 @@ def may_affect(
     arrival: datetime | None,
     streams: Collection[str] | None,
     dated: Collection[str],
-    settings: JoinSettings,
+    delay: timedelta,
 ) -> bool:
     """Whether an outage may have kept a document out of the window of a total that has waited for its sources.
 
     `arrival` is that of the notification's document. The total reads `streams`, or all streams for None.
+    `delay` is its lateness plus `grace`.
     """
     if outage.cause == "backlog" and outage.stream in dated:
         return False  # its documents keep their timestamps, and were read before the total fired
     start, end = window
-    delay = settings.lateness + settings.grace
     if outage.cause in ("bypassed", "lost") or arrival is None or not start - _ROUNDING <= arrival <= start + delay:
         return True
     # The document that has left the window came on time, so event time and the wall clock roughly agree.

@@ -16,7 +16,7 @@ from sardonyx.joins.output import Joined, JoinWarning
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.joins.undated import is_undated
-from sardonyx.model import Document, to_microseconds
+from sardonyx.model import Document, Stamp, to_microseconds
 from sardonyx.service.joins.engines.join_state import JoinMemory, tenant_key
 from sardonyx.service.joins.engines.operator_joins import OperatorJoins
 from sardonyx.service.joins.engines.tenant_joins import TenantJoins
@@ -56,6 +56,12 @@ class RunningJoin(NamedTuple):
     owner: str
     broker: Broker
     outline: JoinOutline
+
+    @property
+    def lateness_us(self) -> int:
+        """The lateness that applies to it now. A stream set with further streams may have more."""
+        covering = (each for each in self.broker.joins.stream_sets() if all(map(each.reads, self.outline.streams)))
+        return min((stream_set.lateness_us for stream_set in covering), default=self.broker.joins.lateness_us)
 
 
 class Deadlines:
@@ -302,15 +308,19 @@ class Deadlines:
         # A timestamp in the future moves the watermark no further than the present does.
         latest_us = min(max((*times.values(), *stamped), default=_NEVER_US), now_us)
         stream_sets = broker.joins.stream_sets_reading({document.stream for document in documents})
-        return DueDeadlines(owner, latest_us - microseconds(self._settings.joins.lateness), stream_sets)
+        if any(not isinstance(documents[position].timestamp, Stamp) for position in times):
+            lateness_us = microseconds(self._settings.joins.lateness)
+        else:
+            readers = (each for each in broker.joins.stream_sets() if each.stream_set_id in stream_sets)
+            lateness_us = max((stream_set.lateness_us for stream_set in readers), default=0)
+        return DueDeadlines(owner, latest_us - lateness_us, stream_sets)
 
     def _released(self, owner: str, broker: Broker) -> Iterator[DueDeadlines]:
         """The large sets of deadlines that an input has held back, and that the next document would fire at once."""
-        lateness_us = microseconds(self._settings.joins.lateness)
         limit = _deadline_limit(broker)
         for stream_set in broker.joins.stream_sets():
             if stream_set.clock_us is not None and stream_set.next_deadline_us is not None:
-                due = DueDeadlines(owner, stream_set.clock_us - lateness_us, [stream_set.stream_set_id])
+                due = DueDeadlines(owner, stream_set.clock_us - stream_set.lateness_us, [stream_set.stream_set_id])
                 if broker.joins.due_before(due.time_us, limit + 1, due.stream_sets) > limit:
                     yield due
 

@@ -52,11 +52,6 @@ class Pauses:
         """The streams whose documents state their own time. Thread-safe."""
         return sorted(name for name, is_dated in self._is_dated.items() if is_dated)
 
-    @property
-    def dated_by_publishers(self) -> list[str]:
-        """Those of `dated` whose timestamps are not read from the documents by a declared XPath."""
-        return [name for name in self.dated if name not in self._declared]
-
     def resume(self, is_dated: Mapping[str, bool]) -> None:
         """Load which streams were dated in earlier runs."""
         self._is_dated = {**is_dated, **self._declared, **self.unsaved}
