@@ -289,7 +289,7 @@ class Account(Queries):
         known = self.subscription(join.subscription_id)
         if known is not None and known.subscription.language == "xscl":
             return before_commit
-        streams = join_backtests.sampled_streams(self, self.settings.limits, join, self.references.streams)
+        streams = join_backtests.sampled_streams(self, self.settings.limits, join)
 
         def write(connection: Any) -> None:
             included_samples.include(connection, self.scope, self.scope.stored(join.subscription_id), streams)

@@ -62,7 +62,7 @@ def backtest(
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
     most_bytes = scale * limits.backtest_bytes
-    rows, cut_short = _rows_to_try(queries, outline, streams, documents, most_bytes, with_samples=with_samples)
+    rows, cut_short = _take(_newest(queries, outline.streams, with_samples=with_samples), documents, most_bytes)
     engine = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
     reception, now = Reception(settings.joins, is_replay=True), datetime.now(UTC)
     tally = _Tally(index.last_block_stream(draft.subscription_id))
@@ -81,7 +81,9 @@ def backtest(
             blocks.add(document)
     if not rows and (clock_us := engine.clock_us) is not None:
         now_us = to_microseconds(now)
-        while tally.add(engine.advance(clock_us + 1, now_us, limit=_STEP).objects(now_us)) >= _STEP:
+        # As by a clock, so that the upload time of a sample does not fire the deadlines of older, dated documents.
+        stream_sets = [stream_set.stream_set_id for stream_set in engine.stream_sets()]
+        while tally.add(engine.advance(clock_us + 1, now_us, (), _STEP, stream_sets).objects(now_us)) >= _STEP:
             pass
     name = draft.subscription_id
     matched = [
@@ -102,27 +104,12 @@ def backtest(
     )  # fmt: skip
 
 
-def sampled_streams(
-    queries: Queries, limits: RequestLimits, join: Subscription, streams: Streams
-) -> Sequence[str | None]:
+def sampled_streams(queries: Queries, limits: RequestLimits, join: Subscription) -> Sequence[str | None]:
     """The streams that a join reads, if a backtest of the default size counts any of their samples; otherwise none."""
     outline = outline_of(alone(queries, join).index, join.subscription_id)
     assert outline is not None
-    rows, _ = _rows_to_try(queries, outline, streams, _TRIED_FOR_WARNING, limits.backtest_bytes, with_samples=True)
+    rows, _ = _take(_newest(queries, outline.streams), _TRIED_FOR_WARNING, limits.backtest_bytes)
     return outline.streams if any(row.is_sample for row in rows) else ()
-
-
-def _rows_to_try(
-    queries: Queries, outline: JoinOutline, streams: Streams, count: int, most_bytes: float, *, with_samples: bool
-) -> tuple[list[Any], str | None]:
-    """As `_take`, of the newest documents of a join's streams."""
-    rows, cut_short = _take(_newest(queries, outline.streams, with_samples=with_samples), count, most_bytes)
-    dated_count = sum(row.timestamp is not None and row.stream not in streams.by_arrival for row in rows)
-    if with_samples and 0 < dated_count < len(rows):
-        # Samples are timed by their upload, which would make the dated documents late.
-        rows.clear()
-        return _take(_newest(queries, outline.streams, with_samples=False), count, most_bytes)
-    return rows, cut_short
 
 
 def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> list[str]:

@@ -21,7 +21,6 @@ __all__ = [
     "delete_old",
     "last",
     "last_in",
-    "last_with_single_watermark",
     "recent",
     "write",
 ]
@@ -95,12 +94,6 @@ def last(database: Database) -> int:
     """The number of the newest advance; 0 if there is none."""
     with database.reading() as connection:
         return last_in(connection)
-
-
-def last_with_single_watermark(database: Database) -> int:
-    """The number of the last document that has fired the deadlines of all streams, with no advance in the log."""
-    with database.reading() as connection:
-        return int(connection.scalar(tables.single_watermark.select()) or 0)
 
 
 def last_in(connection: sa.Connection) -> int:

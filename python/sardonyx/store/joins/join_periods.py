@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Collection, Sequence
+from typing import Literal, NamedTuple
 
 import sqlalchemy as sa
 
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, tables
-from sardonyx.store.joins import join_advances
+from sardonyx.store.joins import join_advances, uptime
 
 __all__ = ["Period", "begin", "load", "period_of"]
 
@@ -25,23 +25,30 @@ class Period(NamedTuple):
     last_document: int
     last_advance: int
     lateness_us: int
-    follows_all_documents: bool = False
-    """Whether each document that a join might have read has fired its deadlines, even an undated or unrelated one."""
+    fired: Literal["followers", "readers", "all"] = "followers"
+    """Whose deadlines a document has fired: those of the joins whose time it moves, or that may read it, or of all."""
+    dated: Collection[str] = ()
+    """The dated streams, if undated documents have moved their watermarks too."""
 
 
 def load(store: Store, settings: JoinSettings) -> list[Period]:
     """All periods, oldest first. The last has no end."""
     with store.reading() as connection:
         rows = connection.execute(tables.join_period.select().order_by(_period.number)).all()
+        last_with_single_watermark = connection.scalar(tables.single_watermark.select())
     periods = [
         Period(
             _ENDLESS if row.last_document is None else row.last_document,
             _ENDLESS if row.last_advance is None else row.last_advance,
             _unrecorded_us(settings) if row.lateness_us is None else row.lateness_us,
-            row.number == _MIGRATED,
         )
         for row in rows
     ]
+    if rows and rows[0].number == _MIGRATED:
+        dated = {*(settings.timestamps or ()), *(name for name, is_dated in uptime.load_dated(store).items() if is_dated)}
+        periods[0] = periods[0]._replace(fired="readers", dated=dated)
+        if last_with_single_watermark:
+            periods.insert(0, periods[0]._replace(last_document=last_with_single_watermark, fired="all"))
     return [*periods, Period(_ENDLESS, _ENDLESS, microseconds(settings.lateness))]
 
 

@@ -7,7 +7,7 @@ import math
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -24,12 +24,14 @@ from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.rebuilt import RebuiltState
 from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document, to_microseconds
-from sardonyx.settings import JoinSettings
+from sardonyx.service.joins.engines.former_rules import join_as_logged
+from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import write_letters
-from sardonyx.store.joins import join_advances, join_queue, join_rebuilds, join_snapshots
+from sardonyx.store.joins import join_advances, join_periods, join_queue, join_rebuilds, join_snapshots
 from sardonyx.store.joins.join_advances import Advance, Logged
+from sardonyx.store.joins.join_periods import Period, period_of
 from sardonyx.store.joins.join_snapshots import Snapshot
 from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
@@ -81,7 +83,6 @@ class JoinMemory(ABC):
         """The number of the last document that the state reflects."""
         self._last_advance = join_advances.last(store)
         """The same for advances."""
-        self._last_before_upgrade = join_advances.last_with_single_watermark(store)
         self._unsaved: set[str] = set()
         """The owners whose snapshot is outdated."""
         self._saved: dict[str, _Position] = {}
@@ -226,8 +227,10 @@ class JoinMemory(ABC):
             return
         if (fence := fence_of(self._store.engine)) is not None:
             fence.check()  # otherwise the documents since the snapshots are another process's
-        covered = {owner: self._load(owner) for owner in self._uncommitted if self._broker_of(owner) is not None}
-        self._replay({owner: position for owner, position in covered.items() if position is not None})
+        with self._replaying(self._uncommitted) as periods:
+            owners = filter(self._has_joins, self._uncommitted)
+            covered = {owner: self._load(owner, periods) for owner in owners}
+            self._replay({owner: position for owner, position in covered.items() if position is not None}, periods)
         if lost := [owner for owner, position in covered.items() if position is None]:
             self._rebuild(lost)
         self._uncommitted = set()
@@ -237,14 +240,30 @@ class JoinMemory(ABC):
         self.repair()
         last = _Position(history.last_document(self._store), join_advances.last(self._store))
         if last.document > self._covered or last.advance > self._last_advance:
-            self._replay(dict.fromkeys(self.owners(), _Position(self._covered, self._last_advance)))
+            with self._replaying(owners := self.owners()) as periods:
+                self._replay(dict.fromkeys(owners, _Position(self._covered, self._last_advance)), periods)
             self.commit(*last)
 
-    def _load(self, owner: str) -> _Position | None:
+    def _has_joins(self, owner: str) -> bool:
+        return self._broker_of(owner) is not None
+
+    @contextmanager
+    def _replaying(self, owners: Collection[str]) -> Iterator[Sequence[Period]]:
+        """Gives the periods of the log. Inside, the owners' engines may take the lateness of any of these."""
+        try:
+            yield join_periods.load(self._store, self._settings)
+        finally:
+            for broker in map(self._broker_of, owners):
+                if broker is not None:
+                    broker.joins.set_lateness(microseconds(self._settings.lateness))
+
+    def _load(self, owner: str, periods: Sequence[Period]) -> _Position | None:
         """Load an owner's best readable snapshot; returns what it covers, or None without one."""
         broker = self._broker_of(owner)
         assert broker is not None
         for place, snapshot in self._read(owner):
+            period = period_of(periods, document=snapshot.document, advance=snapshot.advance)
+            broker.joins.set_lateness(period.lateness_us)
             try:
                 broker.joins.restore(snapshot.content)
             except SardonyxError as error:
@@ -261,13 +280,14 @@ class JoinMemory(ABC):
         joins = {owner: self._registrations(owner) for owner in owners}
         first = {owner: min(each.changed_at for each in own) for owner, own in joins.items() if own}
         start = history.last_document(self._store, before=min(first.values(), default=None))
-        with self._emptied(owners) as add:
+        with self._emptied(owners) as add, self._replaying(owners) as periods:
             due = (
                 (moment, partial(add, owner, list(together)))
                 for owner, own in joins.items()
                 for moment, together in groupby(sorted(own, key=_registered), _registered)
             )
-            full = self._replay(dict.fromkeys(first, _Position(start, 0)), sorted(due, key=itemgetter(0)), start)
+            positions = dict.fromkeys(first, _Position(start, 0))
+            full = self._replay(positions, periods, sorted(due, key=itemgetter(0)), start)
         for owner, since in first.items():
             _log.warning("rebuilt the join state of %s from the documents stored since %s", _name(owner), _shown(since))
             self._report_deleted(owner, joins[owner])
@@ -283,6 +303,7 @@ class JoinMemory(ABC):
     def _replay(
         self,
         after: Mapping[str, _Position],
+        periods: Sequence[Period],
         events: Iterable[tuple[datetime, Callable[[], object]]] = (),
         empty_until: int = 0,
     ) -> set[str]:
@@ -306,54 +327,61 @@ class JoinMemory(ABC):
         def repeat(logged: Logged) -> None:
             while due and due[0][0] <= logged.advance.advanced_at:
                 due.popleft()[1]()
-            if self._repeat(owner := owners[logged.advance.tenant], logged, after):
+            owner = owners[logged.advance.tenant]
+            if self._repeat(owner, logged, after, period_of(periods, advance=logged.number)):
                 full.add(owner)
+
+        def meet(documents: Sequence[tuple[int, Document]]) -> None:
+            for period, run in groupby(documents, lambda each: period_of(periods, document=each[0])):
+                full.update(self._meet(list(run), after, period, reception, queued))
 
         while page := list(islice(stored, _REPLAYED)):
             start = 0
             queued = join_queue.queued_between(self._store, page[0][0], page[-1][0])
             for position, (number, document) in enumerate(page):
                 while advance is not None and advance.document < number:
-                    full |= self._meet(page[start:position], after, reception, queued)
+                    meet(page[start:position])
                     start = position
                     repeat(advance)
                     advance = next(advances, None)
                 while due and document.arrival is not None and due[0][0] <= document.arrival:
-                    full |= self._meet(page[start:position], after, reception, queued)
+                    meet(page[start:position])
                     start = position
                     due.popleft()[1]()
-            full |= self._meet(page[start:], after, reception, queued)
+            meet(page[start:])
         while advance is not None:
             repeat(advance)
             advance = next(advances, None)
         return full
 
-    def _repeat(self, owner: str, logged: Logged, after: Mapping[str, _Position]) -> bool:
+    def _repeat(self, owner: str, logged: Logged, after: Mapping[str, _Position], period: Period) -> bool:
         """Repeat an advance; returns whether the state had no room for one of its documents."""
         is_full = False
         if logged.number > after[owner].advance and (broker := self._broker_of(owner)) is not None:
+            broker.joins.set_lateness(period.lateness_us)
             if (pause := logged.advance.pause) is not None:
                 broker.joins.pause(logged.advance.time_us, pause)
             if (progress := logged.advance.progress) is not None:
                 broker.joins.report_progress(progress)
             if (numbers := logged.advance.documents) is not None:
-                is_full = self._meet_again(owner, numbers, logged.advance.advanced_at)
+                is_full = self._meet_again(owner, numbers, logged.advance.advanced_at, period)
             for _ in range(logged.advance.calls):
                 _advanced(broker.joins, logged.advance)
             self._unsaved.add(owner)
         self._last_advance = max(self._last_advance, logged.number)
         return is_full
 
-    def _meet_again(self, owner: str, numbers: Sequence[int], arrival: datetime) -> bool:
+    def _meet_again(self, owner: str, numbers: Sequence[int], arrival: datetime, period: Period) -> bool:
         """Let an owner's joins meet documents that have waited in the store; returns whether one found no room."""
         with self._store.reading() as connection:
             stored = [(at, replace(each, arrival=arrival)) for at, each in history.documents_in(connection, numbers)]
-        return bool(self._meet(stored, {owner: _Position(0, 0)}, Reception(self._settings, is_replay=True)))
+        return bool(self._meet(stored, {owner: _Position(0, 0)}, period, Reception(self._settings, is_replay=True)))
 
     def _meet(
         self,
         stored: Sequence[tuple[int, Document]],
         after: Mapping[str, _Position],
+        period: Period,
         reception: Reception,
         queued: Container[tuple[str, int]] = (),
     ) -> set[str]:
@@ -364,10 +392,6 @@ class JoinMemory(ABC):
         full: set[str] = set()
         if not stored:
             return full
-        if stored[0][0] <= self._last_before_upgrade < stored[-1][0]:
-            count = sum(number <= self._last_before_upgrade for number, _ in stored)
-            full = self._meet(stored[:count], after, reception)
-            return full | self._meet(stored[count:], after, reception, queued)
         documents = [document for _, document in stored]
         arrived = reception.receive(documents, datetime.now(UTC))
         for owner, positions in self._route(documents).items():
@@ -375,12 +399,7 @@ class JoinMemory(ABC):
                 tenant = tenant_key(owner)
                 new = (at for at in positions if stored[at][0] > after[owner].document)
                 for start, end in spans([at for at in new if (tenant, stored[at][0]) not in queued]):
-                    # What a document has fired in an earlier release must not fire again.
-                    broker.joins.use_clock(stored[0][0] > self._last_before_upgrade)
-                    try:
-                        errors = broker.joins.join(arrived.slice(start, end), threads=self._threads).errors
-                    finally:
-                        broker.joins.use_clock()
+                    errors = join_as_logged(broker.joins, arrived.slice(start, end), period, self._threads).errors
                     self._unsaved.add(owner)
                     if errors.num_rows and "state_limit" in errors["kind"].to_pylist():
                         full.add(owner)
