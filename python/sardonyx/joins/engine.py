@@ -210,6 +210,20 @@ class JoinEngine:
         """
         self._state.use_clock(has_clock)
 
+    def set_lateness(self, lateness_us: int) -> None:
+        """Go on with another `lateness`; no watermark goes back. For the service. A change copies the whole state."""
+        if lateness_us == self.settings["lateness_us"]:
+            return
+        settings = self.settings | {"lateness_us": lateness_us}
+        changed = new_state({**settings, "cost_limit": self._cost_limit})
+        changed.use_clock(True)
+        changed.restore(self.index, self._state.save(self.index))
+        changed.keep_utc_like(self._state)
+        self.settings = settings
+        self._state = changed
+        for state in self.rebuilt:
+            state.engine.set_lateness(lateness_us)
+
     def join(
         self, arrived: Arrived, together: bool = False, threads: int = 1, matching: Matching | None = None
     ) -> JoinOutput:

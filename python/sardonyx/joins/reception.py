@@ -18,7 +18,7 @@ from sardonyx.inputs.given_times import TimeForm, forms_of
 from sardonyx.inputs.parsed import trees_of
 from sardonyx.inputs.payloads import arrivals_us, payload_array, single
 from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
-from sardonyx.model import DeadLetter, Document, is_unicode, to_microseconds
+from sardonyx.model import DeadLetter, Document, Stamp, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
 __all__ = ["Arrived", "Reception", "dated", "document_columns", "is_too_far_ahead", "payloads_of", "unnamed"]
@@ -86,7 +86,7 @@ class Reception:
         if isinstance(documents, DocumentColumns):
             return self._receive_columns(documents, to_microseconds(documents.arrival or now))
         times = [d.timestamp and to_microseconds(d.timestamp) for d in documents]
-        undated = [False] * len(documents)
+        undated = [isinstance(d.timestamp, Stamp) for d in documents]
         if self._is_replay or None in times:
             each = [self._arrives(d.timestamp is not None, d.arrival) for d in documents]
             for at, document in enumerate(documents):
@@ -125,7 +125,8 @@ class Reception:
         if documents.has_originals:
             given = list(documents.given_payloads())
             (payloads, texts), trees = payloads_of(given), trees_of(given)
-        return arrived._replace(payloads=payloads, texts=texts, now_us=now_us, trees=trees)
+        undated = arrived.undated if documents.is_stamped is None else documents.is_stamped
+        return arrived._replace(payloads=payloads, texts=texts, now_us=now_us, trees=trees, undated=undated)
 
     def receive_table(self, documents: pa.Table) -> Arrived:
         """Convert rows of `document_columns`; those without an arrival arrive now."""

@@ -308,7 +308,9 @@ class Describer:
         downtime = [outage for outage in outages if outage.cause == "down"]
         pause = self._lookup.last_pause(subscription_id) if downtime else None
         in_pause = [outage for outage in downtime if pause and outage.until and pause[0] <= outage.until <= pause[1]]
-        return _JoinFacts(outline, stream, candidates, owner, awaited, outages, opened, wording, paused, in_pause, lateness)
+        return _JoinFacts(
+            outline, stream, candidates, owner, awaited, outages, opened, wording, paused, in_pause, lateness
+        )
 
     def _streams(self, timed: Sequence[Notification]) -> set[str] | None:
         joins = filter(None, map(self._join, {notification.subscription_id for notification in timed}))
@@ -414,9 +416,7 @@ class Describer:
         window = (join.paused.opened(due), due)
         dated = self._timekeeper.pauses.dated
         delay = join.lateness + self._settings.grace
-        return (
-            outage for outage in outages if may_affect(outage, window, arrival, join.awaited, dated, delay)
-        )
+        return (outage for outage in outages if may_affect(outage, window, arrival, join.awaited, dated, delay))
 
     def _is_harmless_backlog(self, outage: Outage, join: _JoinFacts) -> bool:
         """Whether an outage only delayed dated documents, all of which were read before the absence fired.

@@ -302,7 +302,9 @@ class Timekeeper:
     def _replays_before(self, owner: str, stream_set: StreamSet, moment: datetime) -> bool:
         """Whether a stream set reads old data, whose time and deadlines are long before a moment of the wall clock."""
         idle = self._idle_of(owner, stream_set).seeing(stream_set.clock_us, self._uptime.total_us)
-        if (time_us := self._idle_time_us(stream_set, idle)) is None or not any(map(stream_set.reads, self.pauses.dated)):
+        if (time_us := self._idle_time_us(stream_set, idle)) is None or not any(
+            map(stream_set.reads, self.pauses.dated)
+        ):
             return False
         return max(time_us, stream_set.next_deadline_us or time_us) < to_microseconds(moment - _OLD_DATA)
 
