@@ -45,11 +45,8 @@ def load(store: Store, settings: JoinSettings) -> list[Period]:
         for row in rows
     ]
     if rows and rows[0].number == _MIGRATED:
-        dated = {
-            *(settings.timestamps or ()),
-            *(name for name, is_dated in uptime.load_dated(store).items() if is_dated),
-        }
-        periods[0] = periods[0]._replace(fired="readers", dated=dated)
+        dated = {name for name, is_dated in uptime.load_dated(store).items() if is_dated}
+        periods[0] = periods[0]._replace(fired="readers", dated=dated.union(settings.timestamps or ()))
         if last_with_single_watermark:
             periods.insert(0, periods[0]._replace(last_document=last_with_single_watermark, fired="all"))
     return [*periods, Period(_ENDLESS, _ENDLESS, microseconds(settings.lateness))]
