@@ -470,7 +470,7 @@ def test_with_a_clock_another_stream_neither_fires_nor_delays_a_deadline(tmp_pat
         both.publish(documents("order", [second], second, stream="T"))
     assert both.cluster.counts["join_loaded_units"] == 4, "only the keys of T that were due"
     assert not both.cluster.publish(documents("ship", range(5), 1), advances=[Advance(own, at(0), at(11))]), "not idle"
-    assert both.cluster.times[own] == (at(1), at(10))
+    assert both.cluster.times[own][:2] == (at(1), at(10))
     found = both.cluster.publish(documents("other", [0], 1080, stream="T"), advances=[Advance(own, at(1), at(11))])
     assert sorted(row[0] for row in found.elements()) == [f"order0-{n}" for n in range(5, 9)]
 
@@ -481,7 +481,7 @@ def test_a_quiet_stream_set_needs_no_tick_for_the_deadlines_of_another(tmp_path)
     both.publish(documents("ship", [0], 0))
     for second in range(0, 20, 2):
         both.publish(documents("order", [second], second, stream="T"))
-        assert both.cluster.times[own] == (at(0), None)
+        assert both.cluster.times[own][:2] == (at(0), None)
 
 
 def test_stream_sets_share_their_time_if_the_deadlines_of_one_feed_another(tmp_path):
@@ -514,7 +514,7 @@ def test_random_streams_with_their_own_clocks(tmp_path, count, pool):
             conflict = [replace(random.choice(earlier), payload=batch[0].payload)] if earlier else []
             both.report(*[InputProgress(None, at(second - 5))] * (random.random() < 0.2))
             met.update(published=both.publish(batch + conflict[: random.random() < 0.3]).total())
-            set_id, (clock_us, _) = random.choice(sorted(both.cluster.times.items()))
+            set_id, (clock_us, _, _) = random.choice(sorted(both.cluster.times.items()))
             if clock_us is not None and not both.cluster.progress and random.random() < 0.5:
                 met.update(advanced=both.advance_one(set_id, clock_us + random.randint(0, 9) * 1_000_000).total())
             earlier = batch

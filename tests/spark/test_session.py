@@ -55,7 +55,7 @@ def test_a_pipeline_neither_changes_nor_depends_on_the_session(spark, tmp_path, 
         run_pipeline(settings, lambda report: seen.append((report.joins["watermark_us"], len(spark.streams.active))))
         assert (spark.conf.getAll, dict(os.environ)) == before
         assert type(spark).active().conf.getAll == before[0]
-    assert seen == [((MIDNIGHT_S + 3600 * hours) * 10**6, 1)]
+    assert seen == [((MIDNIGHT_S + 3600 * hours - 60) * 10**6, 1)]
     rows = read_results(spark, tmp_path / "out").select("document_id", "subscription_id", "error.kind").collect()
     assert set(map(tuple, rows)) == {("1", "f", None), ("1", "j", None), (None, None, "missing_document_id")}
 

@@ -89,7 +89,7 @@ def put(folder: Path, scenario: Scenario, number: int) -> None:
 
 def joined_by_step(scenario: Scenario) -> list[int]:
     """How many notifications joins give: for the first tick, the third batch, the second tick, and the last batch."""
-    broker = Broker()
+    broker = Broker(lateness="0 s")
     broker.register_many(joins(scenario.queries))
     broker.publish_many(scenario.batches[0] + scenario.batches[1])
     return [
@@ -103,7 +103,7 @@ def joined_by_step(scenario: Scenario) -> list[int]:
 def streaming(spark: SparkSession, folder: Path, scenario: Scenario) -> Iterator[Callable[[int], None]]:
     """Run the stream. Yields a function that waits until this run has committed so many notifications of joins."""
     reports: list[BatchReport] = []
-    settings = settings_of(folder, scenario, trigger=0.2, joins={"grace": "0 s"})
+    settings = settings_of(folder, scenario, trigger=0.2, joins={"lateness": "0 s", "grace": "0 s"})
 
     def committed() -> int:
         assert not running.done(), running.result()

@@ -340,7 +340,10 @@ def test_a_job_on_kafka_dies_and_gets_a_new_checkpoint(
 
     admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
     admin.create(topic)
-    settings = {"streams": {"s": {"sources": [{"pipeline": "job"}]}}, "broker": {"joins": {"grace": "0 s"}}}
+    settings = {
+        "streams": {"s": {"sources": [{"pipeline": "job"}]}},
+        "broker": {"joins": {"lateness": 0, "grace": "0 s"}},
+    }
     with (
         serving(tmp_path, store=database, **settings) as service,
         httpx2.Client(base_url=f"{service.url}/v1", headers=service.headers, timeout=60) as client,

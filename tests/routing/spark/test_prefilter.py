@@ -145,6 +145,7 @@ class Pair:
         for name, topic in (("single", self.topic), ("behind", self.wanted)):
             streams = {"s": {"profile": "cap", "sources": [{"kafka": "main", "topic": topic}]}}
             settings: dict[str, Any] = {"kafka": {"main": self.admin.cluster}, "streams": streams}
+            settings["broker"] = {"joins": {"lateness": 0}}  # a test waits for an absence by the real clock
             if database and name == "behind":
                 settings |= {"store": database, "schema": "pubsub"}
             service = stack.enter_context(serving(folder / name, **settings))

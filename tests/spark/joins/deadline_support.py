@@ -5,7 +5,7 @@ from datetime import timedelta
 from sardonyx import JoinSettings
 from tests.support.drivers.join_buckets import counted
 
-SETTINGS = JoinSettings(grace=timedelta(0))
+SETTINGS = JoinSettings(lateness=timedelta(0), grace=timedelta(0))
 SCHEMA = "payload string, document_id string, stream string, timestamp long"
 COLUMNS = {name: name for name in ("payload", "document_id", "stream")}
 

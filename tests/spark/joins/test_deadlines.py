@@ -193,7 +193,7 @@ def test_the_results_of_a_pipeline_say_what_happened_from_the_first_deadline_on(
     source = {"path": str(tmp_path / "in"), "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}
     given = {"source": source, "subscriptions": str(tmp_path / "s.json"), "sink": {"path": f"{tmp_path}/out", **sink}}
     rows = [{"id": "ships", "query": "/ship"}]
-    later = [*documents("ship", [9], 5000), Document("bad", "<", None, START)]
+    later = [*documents("ship", [9], 65_000), Document("bad", "<", None, START)]
     for batch in [SHIPS[:1], [*documents("order", [7], 600), *later]]:
         drop(tmp_path, "s.json", json.dumps(rows))
         add_files(tmp_path / "in", batch)
@@ -257,7 +257,7 @@ def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tm
     def run(write_joined):
         each = match_each_batch(
             tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
-            write_joined=write_joined, joins=JoinSettings(grace="1 h"), joins_on=joins_on,
+            write_joined=write_joined, joins=JoinSettings(lateness=0, grace="1 h"), joins_on=joins_on,
         )  # fmt: skip
         source = spark.readStream.schema(SCHEMA).option("maxFilesPerTrigger", 1).parquet(str(tmp_path / "in"))
         when = {"availableNow": True} if trigger == "available_now" else {"processingTime": "100 milliseconds"}
@@ -299,7 +299,7 @@ def test_the_batch_that_ends_a_listing_does_not_make_the_next_listing_late(spark
     found = Counter()
     each = match_each_batch(
         tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
-        write_joined=write_joined, joins=JoinSettings(grace="1 h"),
+        write_joined=write_joined, joins=JoinSettings(lateness=0, grace="1 h"),
     )  # fmt: skip
     source = spark.readStream.schema(SCHEMA).options(maxFilesPerTrigger=2, maxCachedFiles=0)
     query = each.attach(source.parquet(str(tmp_path / "in"))).start()

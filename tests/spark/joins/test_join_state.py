@@ -258,7 +258,7 @@ def test_settings_may_change_between_runs_and_a_replay_uses_its_own(tmp_path, mo
     driver.batch(0, _order(10))
     driver.batch(1, _order(5))
     assert driver.told.outcome().late == [[], []]
-    driver.settings = JoinSettings()
+    driver.settings = JoinSettings(lateness=0)
     driver.restart()
     driver.batch(1, _order(5))
     driver.batch(2, _order(6))
@@ -267,7 +267,7 @@ def test_settings_may_change_between_runs_and_a_replay_uses_its_own(tmp_path, mo
 
 def test_a_replay_arrives_when_it_did_first(tmp_path, monkeypatch):
     """A timestamp that was too far ahead then still is, though its time has come; and the other way round."""
-    driver = Driver(tmp_path, JoinSettings(ahead=timedelta(seconds=5)), monkeypatch, 2)
+    driver = Driver(tmp_path, JoinSettings(lateness=0, ahead=timedelta(seconds=5)), monkeypatch, 2)
     broker = Broker()
     broker.register("q", "//order->o[.//sku->a]", language="xscl")
     driver.publish(broker)

@@ -8,7 +8,7 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx import Broker, JoinSettings
 from sardonyx.joins.progress import InputProgress
-from sardonyx.spark.joins.timing import Advance, Timing
+from sardonyx.spark.joins.timing import Advance, SetTime, Timing
 from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.streams.idle import IdleTime
 from sardonyx.system.storage import open_folder
@@ -34,7 +34,7 @@ def event(element, key, second):
 def join(request, tmp_path, monkeypatch):
     """Joins the next batch, and gives subscription, document and uncertainty of its rows, or the kind of error."""
     monkeypatch.setattr(os, "fsync", lambda _descriptor: None)
-    driver, broker = Driver(tmp_path, JoinSettings(), monkeypatch, snapshot_batches=2), Broker()
+    driver, broker = Driver(tmp_path, JoinSettings(lateness=0), monkeypatch, snapshot_batches=2), Broker()
     for name, query in QUERIES.items():
         broker.register(name, query, language="xscl")
     driver.publish(broker)
@@ -85,14 +85,16 @@ def idle_time(tmp_path, monkeypatch):
     """Starts the idle time of a query, without the thread that counts."""
     monkeypatch.setattr(IdleTime, "_watch", lambda _: None)
     home = open_folder(tmp_path, "checkpoint")
-    return lambda: IdleTime(SimpleNamespace(spark=None, logs=SparkLogs(home)), home, JoinSettings(grace="0 s"))
+    return lambda **settings: IdleTime(
+        SimpleNamespace(spark=None, logs=SparkLogs(home)), home, JoinSettings(grace="0 s", **settings)
+    )
 
 
 def test_each_stream_set_keeps_its_own_idle_time(idle_time):
-    (idle := idle_time()).note({1: (100, 150), 2: (9000, None)})
+    (idle := idle_time()).note({1: SetTime(100, 150, 0), 2: SetTime(9000, None, 0)})
     idle._uptime.total_us += 50
     assert idle.timing(is_tick=False, has_clock=True).advances == []
-    idle.note({1: (100, 150), 2: (9500, None)})
+    idle.note({1: SetTime(100, 150, 0), 2: SetTime(9500, None, 0)})
     idle._uptime.total_us += 1
     idle._save()
     assert idle_time().timing(is_tick=True, has_clock=True) == ((), None, True, [(1, 100, 151), (2, 9500, 9501)])
@@ -100,10 +102,18 @@ def test_each_stream_set_keeps_its_own_idle_time(idle_time):
 
 def test_stream_sets_continue_the_idle_time_of_a_release(idle_time, tmp_path):
     (tmp_path / "sardonyx-idle.json").write_text('{"uptime_us": 70, "idle": [100, 10], "next_us": 150}')
-    idle = idle_time()
+    assert idle_time().timing(is_tick=True, has_clock=True).advance_us == 160 - 60_000_000
+    idle = idle_time(lateness=0)
     assert idle.timing(is_tick=True, has_clock=True).advance_us == 160
     assert idle.timing(is_tick=False, has_clock=True).advance_us is None
-    idle.note({1: (100, 150)})
+    idle.note({1: SetTime(100, 150, 0)})
     assert idle.timing(is_tick=False, has_clock=True).advances == [(1, 100, 160)]
-    idle.note({None: (100, 150)})
+    idle.note({None: SetTime(100, 150, 0)})
     assert idle.timing(is_tick=True, has_clock=False).advance_us == 160
+
+
+def test_only_stream_sets_with_dated_documents_wait_for_lateness(idle_time):
+    (idle := idle_time()).note({1: SetTime(100, 150, 0), 2: SetTime(100, 150, 60_000_000)})
+    idle._uptime.total_us += 51
+    idle._save()
+    assert idle_time().timing(is_tick=True, has_clock=True).advances == [(1, 100, 151), (2, 100, 151 - 60_000_000)]

@@ -41,7 +41,7 @@ def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkey
     settings = {
         "store": database.replace("postgres@", f"postgres:{PASSWORD}@"),
         "streams": {"shop": {"sources": [{"pipeline": "orders"}]}},
-        "broker": {"joins": {"grace": "0 s"}},
+        "broker": {"joins": {"lateness": 0, "grace": "0 s"}},
     }
     subscriptions = {
         "big": {"query": "/order[@total > 100] | /ship[@to = 'é']"},

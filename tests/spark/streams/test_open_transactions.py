@@ -18,7 +18,7 @@ from tests.support.simulator.runners.cluster import running_with
 
 pytestmark = pytest.mark.timeout(900)
 
-UNANSWERED = "/request[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 2 s} /reply[@to->b]"
+UNANSWERED = "/request[@id->a] NOT FOLLOWED BY{a = b, 2 s} /reply[@to->b]"
 
 
 @pytest.fixture(scope="module")
@@ -95,7 +95,7 @@ def test_a_pipeline_waits_for_a_transaction_but_not_for_the_next_one(running, tm
         source={"format": "kafka", "options": topic.options}, subscriptions=subscriptions_in(tmp_path), sink=sink,
         checkpoint=str(tmp_path / "state"), joins_on=joins_on,
     )  # fmt: skip
-    for number, second in enumerate((0, 0, 60)):
+    for number, second in enumerate((0, 0, 120)):
         topic.send(f'<request id="{number}"/>', second, partition=1)
     topic.transactions.begin()
     topic.send('<reply to="0"/>', 1)
@@ -123,7 +123,7 @@ def test_the_clock_of_a_job_waits_for_a_transaction_but_not_for_aborted_ones(run
     topic.send('<reply to="0"/>', 1)
     each = spark.match_each_batch(
         subscriptions_in(tmp_path), tmp_path / "state", lambda *_: None, payload="value", document_id="id",
-        timestamp="timestamp", joins=JoinSettings(grace="1 s"), joins_on=joins_on,
+        timestamp="timestamp", joins=JoinSettings(lateness=0, grace="1 s"), joins_on=joins_on,
         write_joined=lambda joined, _: results.extend(row.result for row in joined.collect()),
     )  # fmt: skip
     documents = topic.records().selectExpr("value", "string(offset) AS id", "timestamp")

@@ -58,10 +58,10 @@ class Both:
         self.cluster.has_clock = True
 
     def advance_one(self, set_id, time_us):
-        clock_us, alarm_us = self.cluster.times[set_id]
+        clock_us, alarm_us, _ = self.cluster.times[set_id]
         found = self.cluster.publish([], advances=[Advance(set_id, clock_us, time_us)])
         assert not found or alarm_us < time_us, "a stream would not have ticked"
-        _, alarm_us = self.cluster.times[set_id]
+        alarm_us = self.cluster.times[set_id].due_us
         assert alarm_us is None or alarm_us >= time_us
         return self._compared(found, self.oracle.advance(time_us, [set_id]))
 

@@ -7,11 +7,22 @@ from typing import Any, NamedTuple
 
 from sardonyx.joins.progress import InputProgress
 
-__all__ = ["UNTIMED", "Advance", "JoinTimes", "Timing"]
+__all__ = ["UNTIMED", "Advance", "JoinTimes", "SetTime", "Timing"]
 
-JoinTimes = Mapping[int | None, tuple[int | None, int | None]]
-"""By the id of a stream set, its largest timestamp and its first deadline in microseconds. Where the stream sets have
-no clocks of their own, the key None stands for all of them."""
+
+class SetTime(NamedTuple):
+    """The time of one stream set after a batch, in microseconds."""
+
+    clock_us: int | None
+    """Its largest timestamp."""
+    due_us: int | None
+    """Its first deadline."""
+    lateness_us: int | None
+    """`StreamSet.lateness_us`; None if it is unknown, so that the setting applies."""
+
+
+JoinTimes = Mapping[int | None, SetTime]
+"""By the id of a stream set. Where the stream sets have no clocks of their own, the key None stands for all of them."""
 
 
 class Advance(NamedTuple):

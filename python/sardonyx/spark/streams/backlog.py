@@ -129,7 +129,7 @@ class Backlog:
         """
         self._transactions.after_batch(times)
         if times is not None:
-            self._clock_us = max((clock_us for clock_us, _ in times.values() if clock_us is not None), default=None)
+            self._clock_us = max((each.clock_us for each in times.values() if each.clock_us is not None), default=None)
         if not self._behind:
             return
         now_us = time.time_ns() // 1000

@@ -40,7 +40,8 @@ LONGEST_PAUSE_S = 10.0
 
 _FILE = "sardonyx-idle.json"
 """`uptime_us`, the two fields of `idle`, and the time of the first deadline as `next_us`. Where stream sets have their
-own idle times, `stream_sets` has the id, `idle` and `next_us` of each."""
+own idle times, `stream_sets` has the id, `idle` and `next_us` of each. `lateness_us` has pairs of the id, or null, and
+the lateness that applies."""
 
 _LATEST: WeakValueDictionary[str, IdleTime] = WeakValueDictionary()
 """By checkpoint. A restarted query keeps its id, so an earlier watcher would take the query for its own."""
@@ -63,6 +64,7 @@ class IdleTime:
         rows = saved.get("stream_sets") or [(None, saved.get("idle", ()), saved.get("next_us"))]
         self._sets: dict[int | None, tuple[Idle, int | None]] = {key: (Idle(*idle), due) for key, idle, due in rows}
         """The idle time and the first deadline, by the keys of `JoinTimes`."""
+        self._lateness_us: dict[int | None, int | None] = dict(saved.get("lateness_us", ()))
         self._lock, self._closed = threading.Lock(), threading.Event()
         self._is_watching = self._awaits_batch = False
         self._save_at = self._tick_at = time.monotonic()
@@ -85,11 +87,12 @@ class IdleTime:
     def note(self, times: JoinTimes | None) -> None:
         """Record the times of the joins after a batch, if known, before Spark commits it."""
         with self._lock:
-            before, had_deadlines = self._sets, self._has_deadlines()
+            before, had_deadlines = (self._sets, self._lateness_us), self._has_deadlines()
             if times is not None:
-                self._sets = {key: (self._seeing(key, clock_us), due) for key, (clock_us, due) in times.items()}
+                self._sets = {key: (self._seeing(key, each.clock_us), each.due_us) for key, each in times.items()}
+                self._lateness_us = {key: each.lateness_us for key, each in times.items()}
             self._awaits_batch = False
-            if before != self._sets and (had_deadlines or self._has_deadlines()):
+            if before != (self._sets, self._lateness_us) and (had_deadlines or self._has_deadlines()):
                 self._save()
             self._watch()
 
@@ -105,7 +108,10 @@ class IdleTime:
 
     def _times_us(self) -> dict[int | None, int]:
         """The times to advance to, after the first document."""
-        times = ((key, idle.time_us(self._settings, self._uptime.total_us)) for key, (idle, _) in self._sets.items())
+        times = (
+            (key, idle.time_us(self._settings, self._uptime.total_us, self._lateness_us.get(key)))
+            for key, (idle, _) in self._sets.items()
+        )
         return {key: time_us for key, time_us in times if time_us is not None}
 
     def _has_deadlines(self) -> bool:
@@ -184,6 +190,7 @@ class IdleTime:
         self._save_at = time.monotonic() + SAVE_S
         next_us = min((due for _, due in self._sets.values() if due is not None), default=None)
         saved: dict[str, Any] = {"uptime_us": self._uptime.total_us, "idle": self._latest(), "next_us": next_us}
+        saved["lateness_us"] = list(self._lateness_us.items())
         if None not in self._sets:
             saved["stream_sets"] = [(key, *each) for key, each in self._sets.items()]
         self._home.write_json(_FILE, saved)

@@ -135,7 +135,7 @@ class TransactionHolds:
         """Sample the ends that `before_batch` has found, given the times of the joins if known. Raises `OSError`."""
         if times is not None:
             now_us = time.monotonic_ns() // 1000
-            self._idle = {key: self._idle.get(key, Idle()).seeing(clock, now_us) for key, (clock, _) in times.items()}
+            self._idle = {key: self._idle.get(key, Idle()).seeing(each.clock_us, now_us) for key, each in times.items()}
         event_times_us = [
             idle.clock_us + max(self._sampled_at_us - idle.since_us - self._grace_us, 0)
             for idle in self._idle.values()

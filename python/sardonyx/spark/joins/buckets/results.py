@@ -15,7 +15,7 @@ from pyspark.sql.types import LongType, StructField, StructType
 from sardonyx.joins.output import JoinWarning
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
-from sardonyx.spark.joins.timing import JoinTimes
+from sardonyx.spark.joins.timing import JoinTimes, SetTime
 from sardonyx.spark.schemas import JOINED_IN_FULL
 
 __all__ = [
@@ -96,13 +96,15 @@ def latest_time(reports: Sequence[Mapping[str, Any]]) -> int | None:
 def join_times(reports: Sequence[Mapping[str, Any]]) -> JoinTimes:
     """The largest timestamps, and the times before which no deadline is due, after a batch in which buckets ran."""
     if reports[0]["stream_sets"] is None:
-        return {None: (latest_time(reports), next_deadline(reports))}
-    times: dict[int | None, tuple[int | None, int | None]] = {}
+        lateness_us = max(report["lateness_us"] for report in reports)
+        return {None: SetTime(latest_time(reports), next_deadline(reports), lateness_us)}
+    times: dict[int | None, SetTime] = {}
     first_us = _AT_ONCE_US if must_fire_again(reports) else None
     for report in reports:
-        for set_id, clock_us, due_us, _ in report["stream_sets"]:
-            _, known_us = times.get(set_id, (None, first_us))
-            times[set_id] = clock_us, min((each for each in (known_us, due_us) if each is not None), default=None)
+        for set_id, clock_us, due_us, lateness_us in report["stream_sets"]:
+            known_us = times[set_id].due_us if set_id in times else first_us
+            earliest_us = min((each for each in (known_us, due_us) if each is not None), default=None)
+            times[set_id] = SetTime(clock_us, earliest_us, lateness_us)
     return times
 
 

@@ -66,7 +66,7 @@ Packet = tuple[int, int, bytes]
 
 _PLANS: dict[tuple[_core.Index, str | None], tuple[_core.JoinPlan, _core.Index]] = {}
 _CACHED_PLANS = 2
-_REPORTED = ("units", "hot_keys", "clock_us", "next_deadline_us", "stream_sets", "open_deadlines")
+_REPORTED = ("units", "hot_keys", "clock_us", "lateness_us", "next_deadline_us", "stream_sets", "open_deadlines")
 _MARKS = pa.field("marks", pa.list_(pa.uint64()))
 
 
