@@ -28,7 +28,14 @@ class Break(NamedTuple):
     """Words of the upgrade step in CHANGELOG.md that tells users so."""
 
 
-BREAKS: list[Break] = []
+BREAKS: list[Break] = [
+    Break(
+        "guides/spark-joins.md",
+        "source: {path: inbox}",
+        "source: {path: inbox, timestamp: modificationTime}",
+        "set `source.timestamp: modificationTime`",
+    ),
+]
 
 
 def read(page: str, *headings: str) -> str:

@@ -262,7 +262,8 @@ def test_settings_may_change_between_runs_and_a_replay_uses_its_own(tmp_path, mo
     driver.restart()
     driver.batch(1, _order(5))
     driver.batch(2, _order(6))
-    assert driver.told.outcome().late == [[], [], ["o6"]]
+    driver.batch(3, _order(7))
+    assert driver.told.outcome().late == [[], [], [], ["o7"]], "the first new batch moves the watermark"
 
 
 def test_a_replay_arrives_when_it_did_first(tmp_path, monkeypatch):
