@@ -9,7 +9,7 @@ over once its own documents cover their windows. Until then, the service merges 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
@@ -29,7 +29,7 @@ __all__ = [
     "add_publishers",
     "as_table",
     "combined",
-    "copy_join",
+    "copy_joins",
     "main_part",
     "pack",
     "unpack",
@@ -186,10 +186,10 @@ def as_table(index: _core.Index, name: str) -> pa.Table | None:
     return pa.Table.from_pylist([row], tabular.SCHEMA)
 
 
-def copy_join(index: _core.Index, name: str, target: _core.Index, *, keep_state: bool = True) -> None:
-    """Register a join of an index in another one."""
-    if (table := as_table(index, name)) is not None:
-        target.register(table, stored=True, keep_state=keep_state)
+def copy_joins(index: _core.Index, names: Iterable[str], target: _core.Index, *, keep_state: bool = True) -> None:
+    """Register some joins of an index in another one."""
+    if tables := [table for name in names if (table := as_table(index, name)) is not None]:
+        target.register(pa.concat_tables(tables).combine_chunks(), stored=True, keep_state=keep_state)
 
 
 def add_publishers(index: _core.Index, target: _core.Index, names: Collection[str]) -> set[str]:
@@ -202,7 +202,7 @@ def add_publishers(index: _core.Index, target: _core.Index, names: Collection[st
     while publishers and readers:
         streams, _ = target.join_extent(readers.pop()) or ((), None)
         for name in {name for stream in streams for name in publishers.get(stream, ())} - found:
-            copy_join(index, name, target)
+            copy_joins(index, [name], target)
             found.add(name)
             readers.append(name)
     return found
@@ -236,8 +236,7 @@ def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], _E]) -> tu
         head: list[Any] = json.loads(saved[len(_MAGIC) : start])
         for size, joins, *times_us in head:
             engine = new_engine()
-            for name in filter(index.join_meaning, joins):
-                copy_join(index, name, engine.index)
+            copy_joins(index, filter(index.join_meaning, joins), engine.index)
             add_publishers(index, engine.index, joins)
             changed, missing = engine.restore(saved[start : (start := start + size)])
             settled = {

@@ -245,7 +245,7 @@ def test_each_new_kind_of_dead_letter_is_told_to_its_owner(rig):
 
 @on_both
 def test_no_other_late_document_displaces_the_advice_about_a_clock(rig):
-    rig.start(streams={"bills": {"profile": "ubl"}, "credits": {"profile": "ubl"}})
+    rig.start(streams={name: {"profile": "ubl", "clock": "document"} for name in ("bills", "credits")})
     for stream in ("shop", "bills", "credits"):
         rig.subscribe(f"{stream}/*->a FOLLOWED BY{{a = b, 1 min}} {stream}/*->b", stream)
     rig.publish(order("new", 1000))

@@ -21,7 +21,7 @@ from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined, JoinOutput
 from sardonyx.joins.progress import InputProgress
-from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_join
+from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_joins
 from sardonyx.joins.reception import Reception
 from sardonyx.joins.undated import is_undated
 from sardonyx.model import Document, Stamp, from_microseconds, to_microseconds
@@ -112,8 +112,7 @@ class Replay:
         self._reception = Reception(broker.settings.joins, is_replay=True)
         self._engine = broker.joins.new_engine()
         self._former = broker.joins.new_engine()
-        for row in rebuilds:
-            self._register(row)
+        self._register(*rebuilds)
         names = [row.subscription_id for row in rebuilds]
         self._reach_us, former_us = (_reach_us(broker.index, each.index, names) for each in self._engines)
         edited = (row.subscription_id for row in rebuilds if row.former is not None and row.paused_document is None)
@@ -170,13 +169,13 @@ class Replay:
     def _engines(self) -> tuple[JoinEngine, JoinEngine]:
         return self._engine, self._former
 
-    def _register(self, row: Any) -> None:
-        """Let both queries of a join start empty."""
-        copy_join(self.broker.index, row.subscription_id, self._engine.index, keep_state=False)
-        if row.former is not None:
-            fields = json.loads(row.former)
-            fields["stream"] = fields["stream"] and fields["stream"].removeprefix(self._owner)
-            self._former.index.register(pa.Table.from_pylist([fields], tabular.SCHEMA), stored=True)
+    def _register(self, *rows: Any) -> None:
+        """Let both queries of some joins start empty."""
+        copy_joins(self.broker.index, [row.subscription_id for row in rows], self._engine.index, keep_state=False)
+        if former := [json.loads(row.former) for row in rows if row.former is not None]:
+            for fields in former:
+                fields["stream"] = fields["stream"] and fields["stream"].removeprefix(self._owner)
+            self._former.index.register(pa.Table.from_pylist(former, tabular.SCHEMA), stored=True)
 
     def steps(self) -> Iterator[None]:
         """Do the work, and yield where other work may run. At the end, `state` reflects all stored documents."""
@@ -268,8 +267,7 @@ class Replay:
         """`resumed` has the times at the end of a pause, before which only requests that await a reply are news."""
         former = yield from fire_all(self._former)
         self._former = trial = self._engine.new_engine()  # a copy, since firing empties the state
-        for name in self._engine.index.ids().to_pylist():
-            copy_join(self._engine.index, name, trial.index)
+        copy_joins(self._engine.index, self._engine.index.ids().to_pylist(), trial.index)
         trial.restore(self._engine.save())
         new = yield from fire_all(trial)
         joins = {}
