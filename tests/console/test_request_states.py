@@ -66,13 +66,15 @@ def test_an_invoice_is_paid_waiting_or_overdue(site, tmp_path, monkeypatch):
         wait(20)
         user.publish("ubl", "R-5", dated_invoice("R-5", 1))
         wait(15)
-        expected = {"R-0": "not watched", "R-2": "paid", "R-3": "overdue", "R-4": "overdue", "R-5": "waiting"}
+        expected = {"R-0": "overdue", "R-2": "paid", "R-3": "overdue", "R-4": "overdue", "R-5": "waiting"}
         assert by_number() == expected
         user.publish("camt", "late", payment("late", "R-0", "R-4"))
         assert by_number() == expected | {"R-0": "paid", "R-4": "paid"}
         assert "Its payment is stored. It had been reported as missing." in user.get("/streams/ubl/documents/R-4")
         assert "Matched by 1 alert" in user.get("/streams/ubl/documents/R-3")
-        assert [row["Invoice"] for row in exported(user, "stream=ubl") if row["Outcome"] == "matched"] == ["R-4", "R-3"]
+        assert [row["Invoice"] for row in exported(user, "stream=ubl") if row["Outcome"] == "matched"] == [
+            f"R-{n}" for n in (4, 3, 0)
+        ]
         assert texts(user, "/subscriptions/unpaid", "//details[not(@open)]/ul[@class = 'caveats']")
 
 
@@ -108,7 +110,7 @@ def test_the_pages_of_the_finished_rule_during_and_after_its_replays(site, tmp_p
         user.publish("camt", "s", statement("s", entry(transaction("R-2"))))
         form = Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days")
         assert form.page.xpath("//input[@id = 'replay'][not(ancestor::details)]")
-        form.save(window=30, unit="min", name="unpaid", replay="yes", safeguard="")
+        form.save(window=30, unit="min", name="unpaid", safeguard="")
         assert shown() == (["unknown", "paid", "unknown"], 0, True)
         wait(0)
         assert shown() == (["overdue", "paid", "waiting"], 1, False)
