@@ -17,6 +17,7 @@ subscriptions:
   - {id: pairs, query: /result/ship}
   - {id: orders, query: /order}
 """
+IN_ORDER = ("-s", "s.yaml", "--timestamp", "fileOrder")
 
 
 @pytest.fixture(autouse=True)
@@ -49,7 +50,7 @@ def joined(result: Result) -> dict[str, list[list[str]]]:
 
 
 def test_documents_happen_in_the_order_in_which_they_are_named() -> None:
-    result = sardonyx("match", "-s", "s.yaml", "--json", "0-ship.xml", "1-order.xml", "2-ship.xml", "3-bill.xml")
+    result = sardonyx("match", *IN_ORDER, "--json", "0-ship.xml", "1-order.xml", "2-ship.xml", "3-bill.xml")
     assert result.exit_code == codes.FOUND
     found = joined(result)
     assert found["shipped"] == [["1-order.xml", "2-ship.xml"]]
@@ -58,7 +59,7 @@ def test_documents_happen_in_the_order_in_which_they_are_named() -> None:
     first = next(line for line in lines(result) if line["subscription_id"] == "shipped")
     assert first["result"].startswith("<result><order><sku at=")
     assert [line["document_id"] for line in lines(result) if line["subscription_id"] == "pairs"] == [made]
-    assert joined(sardonyx("match", "-s", "s.yaml", "--json", "2-ship.xml", "1-order.xml")) == {}
+    assert joined(sardonyx("match", *IN_ORDER, "--json", "2-ship.xml", "1-order.xml")) == {}
 
 
 def test_documents_may_say_when_they_happened() -> None:
@@ -76,7 +77,7 @@ def test_documents_may_say_when_they_happened() -> None:
 
 def test_tables() -> None:
     for nodes in ([], ["--nodes"]):
-        shown = sardonyx("match", "-s", "s.yaml", *nodes, "1-order.xml", "2-ship.xml")
+        shown = sardonyx("match", *IN_ORDER, *nodes, "1-order.xml", "2-ship.xml")
         assert "1-order.xml + 2-ship.xml" in shown.stdout
         assert "2 documents, 4 subscriptions: 3 notifications" in shown.stdout
 
@@ -86,7 +87,8 @@ def test_index_and_explain() -> None:
     facts = json.loads(sardonyx("index", "info", "s.sdx", "--json").stdout)
     assert (facts["subscriptions"], facts["joins"]) == (4, 2)
     assert sardonyx("index", "info", "s.sdx").exit_code == codes.FOUND
-    assert joined(sardonyx("match", "-s", "s.sdx", "--json", "1-order.xml", "2-ship.xml"))["shipped"]
+    matched = sardonyx("match", "-s", "s.sdx", "--timestamp", "fileOrder", "--json", "1-order.xml", "2-ship.xml")
+    assert joined(matched)["shipped"]
 
     arguments = ("explain", "-s", "s.sdx", "--subscription-id", "shipped")
     said = sardonyx(*arguments, "1-order.xml", "2-ship.xml")

@@ -218,9 +218,9 @@ def test_an_interrupt_stops_the_reader_in_a_file_without_records(tmp_path, monke
     assert len(reads) == 1
 
 
-@pytest.mark.parametrize("options", [[], ["--timestamp", "/order/@n[. mod 500 != 3] + 1000000000"]])
+@pytest.mark.parametrize("timestamp", ["fileOrder", "/order/@n[. mod 500 != 3] + 1000000000"])
 @pytest.mark.parametrize("given", [["--record", "order", "few.xml", "all.xml"], ["few.xml", "in.parquet"]])
-def test_joins_take_arrays_and_give_the_output_of_objects(tmp_path, monkeypatch, made, given, options):
+def test_joins_take_arrays_and_give_the_output_of_objects(tmp_path, monkeypatch, made, given, timestamp):
     (tmp_path / "all.xml").write_text(f"<orders>{''.join(map(record, range(3000)))}</orders>")
     times = [datetime(2026, 5, 4, 1, n // 60, n % 60, tzinfo=UTC) if n % 3 else None for n in range(3000)]
     pq.write_table(pa.table({"payload": list(map(record, range(3000))), "timestamp": times}), "in.parquet")
@@ -231,7 +231,7 @@ def test_joins_take_arrays_and_give_the_output_of_objects(tmp_path, monkeypatch,
     monkeypatch.setattr(files, "_RUN_BYTES", 1_000_000)
 
     def run():
-        result = CliRunner().invoke(main, ["match", "-s", "rules.jsonl", "--json", *options, *given])
+        result = CliRunner().invoke(main, ["match", "-s", "rules.jsonl", "--json", "--timestamp", timestamp, *given])
         assert result.exit_code == codes.REFUSED, result.stderr
         return result.stdout, result.stderr
 

@@ -66,9 +66,8 @@ def test_records_are_parsed_once_for_their_nodes_and_joins(has_join):
     rows = [{"query": "/cap:alert"}, *([{"query": join, "language": "xscl"}] if has_join else ())]
     Path("j.jsonl").write_text("\n".join(json.dumps({"subscription_id": str(n), **it}) for n, it in enumerate(rows)))
     before = _core.parse_count()
-    result = run(
-        "match", "--record", "/all/*", *(() if has_join else ("--nodes",)), "dump.xml", subscriptions="j.jsonl"
-    )
+    options = ["--timestamp", "fileOrder"] if has_join else ["--nodes"]
+    result = run("match", "--record", "/all/*", *options, "dump.xml", subscriptions="j.jsonl")
     assert len(result.stdout.splitlines()) == 300
     assert 300 <= _core.parse_count() - before < 310
 

@@ -80,5 +80,4 @@ def test_a_prefix_counts_by_its_namespace():
     join = Subscription("j", ABSENCE.replace("ship", "x:ship"), "xscl", {"x": "urn:x"})
     with pytest.warns(UserWarning, match="no longer join$"):
         begun(join).register(replace(join, namespaces={"x": "urn:y"}), keep_state=True)
-    with pytest.warns(UserWarning, match="pass keep_state=True"):
-        begun(join).register(join)
+    assert not begun(join).register_many([replace(join, namespaces={"x": "urn:x", "y": "urn:y"})]).warnings

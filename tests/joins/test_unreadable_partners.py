@@ -114,7 +114,7 @@ def test_readers_of_a_derived_stream_inherit_the_mark(output, tmp_path):
     if output == "objects":
         rows = [asdict(notification) for notification in broker.advance(END)]
     elif output == "table":
-        rows = broker.advance_batch(END, with_uncertainty=True).notifications.to_pylist()
+        rows = broker.advance_batch(END).notifications.to_pylist()
     else:
         cluster = pytest.importorskip("tests.support.drivers.join_buckets").Cluster(tmp_path, broker.settings.joins, 2)
         cluster.change(subscriptions)
@@ -217,13 +217,11 @@ def test_no_inherited_mark_is_lost_among_very_many():
     assert [result.uncertainty for result in found if result.subscription_id == "1"] == ["tie"] * len(keys)
 
 
-@pytest.mark.parametrize("is_asked", [False, True])
-def test_a_table_has_the_mark_if_asked_and_else_the_log_has_it(is_asked, caplog):
+def test_a_table_has_the_mark():
     broker = joining(overdue("[xs:decimal(v) > 0]"))
     broker.publish_many([event("order", 1, 0), event("ship", 1, 5, "<v>x</v>")])
-    (row,) = broker.advance_batch(END, with_uncertainty=is_asked).notifications.to_pylist()
-    assert row.get("uncertainty", "no column") == (MARK if is_asked else "no column")
-    assert ("absences that may be false" in caplog.text) != is_asked
+    (row,) = broker.advance_batch(END).notifications.to_pylist()
+    assert row["uncertainty"] == MARK
 
 
 def test_every_output_has_all_fields_of_joins():
@@ -232,7 +230,7 @@ def test_every_output_has_all_fields_of_joins():
     absence = Notification("d", "s", "n", None, ("d",), "absence", END, uncertainty=MARK)
     outputs = [
         json.loads(records.notification(absence).value),
-        Broker().publish_batch({"payload": ["<a/>"]}, with_uncertainty=True).notifications.column_names,
+        Broker().publish_batch({"payload": ["<a/>"]}).notifications.column_names,
         Details.__slots__,
         models.NotificationState.model_fields,
         pytest.importorskip("sardonyx.spark.schemas").JOINED_IN_FULL.names,

@@ -133,7 +133,7 @@ def test_a_duplicate_behind_the_watermark_is_late_and_changes_nothing() -> None:
         Document(str(second), f"<{name} k='1'/>", timestamp=datetime(2025, 3, 9, 0, 0, second))
         for second, name in ((0, "on"), (2, "off"), (9, "off"))
     )
-    report = broker.publish_many([on, off, on, later, on])
+    report = broker.publish_many([on, off, on, later, on], together=False)
     assert ([each.documents for each in report.notifications], report.repetitions) == ([("0", "2"), ("0", "9")], 1)
     (letter,) = report.dead_letters
     assert (letter.kind, "If it repeats an earlier document" in letter.message) == ("late_document", True)
@@ -181,12 +181,12 @@ def test_a_profile_reads_zone_names_and_logs_what_it_cannot_read(caplog: pytest.
     assert "'03/09/2025' is ambiguous" in message
 
 
-def test_registering_a_join_again_warns_that_it_forgets() -> None:
+def test_changing_a_join_warns_that_it_forgets() -> None:
     broker, join = Broker(), Subscription("soon", JOIN, "xscl")
     assert broker.register_many([join]).warnings == broker.register_many([join]).warnings == ()
     broker.publish("<on k='1'/>")
     with pytest.warns(UserWarning, match="starts with an empty state"):
-        broker.register(join)
+        broker.register("soon", JOIN.replace("FOLLOWED BY", "JOIN"), language="xscl")
     assert len(broker.publish("<off k='1'/>")) == 0
     (warning,) = broker.register_many([join, Subscription("new", JOIN, "xscl")]).warnings
     assert ("'soon'" in warning, "more)" in warning) == (True, False)

@@ -192,9 +192,9 @@ def test_left_out_files_and_a_dropped_state_are_losses_of_their_own(said, tmp_pa
     broker = Broker()
     broker.register("unanswered", JOIN, language="xscl")
     broker.publish("<order id='1'/>")
-    for _ in range(2):
+    for window in ("2 h", "3 h"):
         broker.register_many(tmp_path)
-        broker.register_many([("unanswered", JOIN, "xscl")])
+        broker.register_many([("unanswered", JOIN.replace("1 h", window), "xscl")])
     left_out, restarted = said()
     assert "queries.doc" in left_out and "starts with an empty state" in restarted
 
@@ -219,7 +219,7 @@ def test_each_kind_and_each_broker_has_its_own_message(said):
         broker = Broker()
         broker.register("unanswered", JOIN, language="xscl")
         late = Document("late", "<ack order='1'/>", timestamp=START - timedelta(days=1))
-        broker.publish_many([Document("o1", "<order id='1'/>", timestamp=START), late, "<a>"])
+        broker.publish_many([Document("o1", "<order id='1'/>", timestamp=START), late, "<a>"], together=False)
     assert [message.partition(":")[0] for message in said()] == 2 * [
         "documents that could not be read",
         "documents that came too late for joins",

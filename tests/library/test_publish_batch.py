@@ -154,9 +154,9 @@ def test_streams_that_share_notification_ids_are_warned_of(caplog):
 def test_long_slices_and_many_short_ones_give_the_same_tables(monkeypatch):
     table = _table(_documents(1100))
     monkeypatch.setattr("sardonyx.document_batches._PUBLISH_DOCUMENTS", 50)
-    short = _broker(JOINS[:3]).publish_batch(table)
+    short = _broker(JOINS[:3]).publish_batch(table, together=False)
     monkeypatch.setattr("sardonyx.document_batches._SMALL_BYTES", table.nbytes)
-    long = _broker(JOINS[:3]).publish_batch(table)
+    long = _broker(JOINS[:3]).publish_batch(table, together=False)
     assert long.notifications["kind"].num_chunks == 1
     assert short.notifications["kind"].num_chunks > _CONVERTED_TOGETHER
     assert short.notifications.to_pylist() == long.notifications.to_pylist()

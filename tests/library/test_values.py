@@ -314,7 +314,7 @@ def test_folders_patterns_and_lists_give_paths_as_ids(tmp_path, monkeypatch):
     assert ids_of(orders) == [(Document, "7.xml")]
     assert ids_of("in", record="*") == [(Document, f"{name}#0") for _, name in both]
     assert ids_of(["typo.xml", orders, "*.xm"]) == [(DeadLetter, "typo.xml"), both[0], (DeadLetter, "*.xm")]
-    broker = Broker.open([("shipped", SHIPPED, "xscl")])
+    broker = Broker.open([("shipped", SHIPPED, "xscl")], timestamp="fileOrder")
     assert [each.documents for each in broker.publish_many(read_documents("in"))] == [(str(orders), str(shipments))]
 
 

@@ -26,7 +26,7 @@ def play(settings, calls):
             if method == "advance":
                 report = broker.advance(argument)
             else:
-                report = broker.publish_many([Document(*fields) for fields in argument])
+                report = broker.publish_many([Document(*fields) for fields in argument], together=False)
             letters = [letter for letter in report.dead_letters if letter.subscription_id]
             failures = [(letter.document_id, letter.subscription_id, letter.kind) for letter in letters]
             outcomes.append(([astuple(notification) for notification in report], failures))

@@ -51,7 +51,8 @@ class FileTimes:
     def refuse(self, files: Sequence[Document]) -> None:
         """Raise `SettingsError` if a file has no time and matches a block of a join. Other files need no time."""
         undated = [each for each in files if is_undated(each, self._settings.joins)]
-        if not undated:
+        streams = {each.stream for each in undated}
+        if not streams or not any(any(map(each.reads, streams)) for each in self._engine.stream_sets()):
             return
         extractor = Extractor(self._engine.settings | {"cost_limit": self._settings.limits.cost_limit})
         if joined := extractor.with_witnesses(self._engine.index, list(map(_as_bytes, undated))):

@@ -258,7 +258,7 @@ def published(broker: Broker, documents: Sequence[Document], together: bool, ran
     if together:
         return [broker.publish_many(documents, together=True)]
     if random.random() < 0.5:
-        return [broker.publish_many(documents)]
+        return [broker.publish_many(documents, together=False)]
     return [broker.publish(one) for one in documents]
 
 
