@@ -78,19 +78,21 @@ def test_standard_input_may_be_a_file(tmp_path):
         assert (b"no time of arrival" in process.stderr.read(), process.wait()) == (True, codes.FAILED)
 
 
-def stream_set(clock_us):
-    return [StreamSet(7, [None], clock_us, None, None, True)._replace(lateness_us=60 * SECOND)]
+def stream_set(clock_us, has_only_dates):
+    blank = StreamSet._make([None] * len(StreamSet._fields))
+    return [blank._replace(stream_set_id=7, clock_us=clock_us, lateness_us=60 * SECOND, has_only_dates=has_only_dates)]
 
 
-def looks(steps):
+def looks(steps, has_only_dates=False):
     """The time of each look. A step is a second, with a number of documents, their clock and their disorder."""
     pipe = PipeTime(JoinSettings())
     pipe.look([], NOW)
     times = []
     for second, (count, clock_us, disorder) in enumerate(steps, 1):
+        stream_sets = stream_set(clock_us, has_only_dates)
         if count:
-            pipe.see(count, disorder, stream_set(clock_us), NOW + second * SECOND)
-        times.append(pipe.look(stream_set(clock_us), NOW + second * SECOND).get(7))
+            pipe.see(count, disorder, stream_sets, NOW + second * SECOND)
+        times.append(pipe.look(stream_sets, NOW + second * SECOND).get(7))
     return times
 
 
@@ -102,6 +104,10 @@ def test_deadlines_wait_for_a_backlog_but_not_for_a_busy_live_pipe():
 def test_silence_counts_after_the_grace():
     times = looks([(1, HOUR, {}), *[(0, HOUR, {})] * 12])
     assert [(time_us - HOUR) // SECOND for time_us in times] == [-60] * 11 + [-59, -58]
+
+
+def test_a_date_lasts_for_a_day():
+    assert set(looks([(1, HOUR, {}), *[(0, HOUR, {})] * 100], has_only_dates=True)) == {HOUR - 60 * SECOND}
 
 
 def test_deadlines_wait_for_the_disorder_of_the_last_minutes():

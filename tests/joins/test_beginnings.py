@@ -26,7 +26,7 @@ def joining(lateness="0 s", **queries):
 
 
 def marks(broker, *documents):
-    found = [*broker.publish_many(documents), *broker.advance(START + timedelta(days=1))]
+    found = [*broker.publish_many(documents, together=False), *broker.advance(START + timedelta(days=1))]
     return sorted((each.subscription_id, each.document_id, each.uncertainty) for each in found)
 
 
@@ -88,7 +88,8 @@ def test_an_unreadable_value_from_before_a_join_is_no_doubt_for_it():
 @pytest.mark.parametrize(("second", "expected"), [(24, []), (1, [("j", "order1", None)])])
 def test_a_late_reply_in_the_window_ends_the_deadline_but_makes_no_pair(second, expected):
     broker = joining(j=UNBILLED, pair=BILLED, first=BILLED.replace("FOLLOWED BY", "NEXT"))
-    report = broker.publish_many([event("order", 1, 20), event("tick", 0, 25), event("invoice", 1, second)])
+    documents = [event("order", 1, 20), event("tick", 0, 25), event("invoice", 1, second)]
+    report = broker.publish_many(documents, together=False)
     assert (list(report), [letter.kind for letter in report.dead_letters]) == ([], ["late_document"])
     assert marks(broker) == expected
 
@@ -107,7 +108,7 @@ def test_a_late_predecessor_that_the_state_has_no_room_for_marks_the_absence():
 
 def test_late_replies_that_nothing_needs_are_not_stored():
     broker = joining(j=UNBILLED)
-    broker.publish_many([event("tick", 0, 1000), *(event("invoice", key, key) for key in range(50))])
+    broker.publish_many([event("tick", 0, 1000), *(event("invoice", key, key) for key in range(50))], together=False)
     assert broker.stats()["join_state_units"] == 0
 
 

@@ -104,7 +104,7 @@ def test_what_fires_past_an_input_that_no_longer_holds_is_uncertain():
 def test_a_hold_ends_before_the_state_is_full():
     broker = broker_of(UNSHIPPED, state_bytes=50_000)
     broker.joins.report_progress([behind("depot", None)])
-    report = broker.publish_many(event("order", key, key) for key in range(1000))
+    report = broker.publish_many([event("order", key, key) for key in range(1000)], together=False)
     assert told(report) == [("absence", f"order{key}") for key in range(989)]
     assert {each.uncertainty for each in report} == {"unread_input"}
 
@@ -112,7 +112,7 @@ def test_a_hold_ends_before_the_state_is_full():
 def test_a_reply_that_an_ended_hold_has_made_late_ends_its_open_absence():
     broker = broker_of(UNSHIPPED, state_bytes=50_000)
     broker.joins.report_progress([behind("depot", None)])
-    broker.publish_many(event("order", key, key) for key in range(1000))
+    broker.publish_many([event("order", key, key) for key in range(1000)], together=False)
     saved, broker = broker.joins.save(), broker_of(UNSHIPPED, state_bytes=50_000)
     broker.joins.restore(saved)
     broker.joins.report_progress([])
@@ -148,7 +148,7 @@ def test_a_restored_state_fires_what_the_running_state_fires_behind_a_derived_st
     running, restored, noon_us = new(), new(), to_microseconds(NOON)
     running.joins.pause(noon_us, Pause([(noon_us - 2, noon_us - 1)], [], list(STREAMS.values()), [], True))
     ticks = [Document("tick", "<a/>", stream, at(100)) for stream in ("shop", "feed", "other")]
-    running.publish_many([ticks[0], event("order", 1, 50), event("news", 1, 70), ticks[1]])
+    running.publish_many([ticks[0], event("order", 1, 50), event("news", 1, 70), ticks[1]], together=False)
     restored.joins.restore(running.joins.save())
     results = []
     for broker in (running, restored):

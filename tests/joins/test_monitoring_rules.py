@@ -302,7 +302,7 @@ def test_two_values_that_an_absence_compares_with_one_may_differ() -> None:
     broker = broker_with(pair + " NOT FOLLOWED BY{a = b and c = b, 1 s} /s[@host->b] QUIET{a, 1 h}")
     broker.joins.use_clock()
     late, timely = (Document(f"t{n}", '<t host="B" v="1"/>', timestamp=at(n)) for n in (50, 101))
-    broker.publish_many([reading(0), Document("ahead", "<e/>", timestamp=at(100)), late, timely])
+    broker.publish_many([reading(0), Document("ahead", "<e/>", timestamp=at(100)), late, timely], together=False)
     assert [each.uncertainty for each in broker.advance(at(1000))] == ["unread_input"]
 
 
@@ -311,7 +311,7 @@ def test_a_late_reply_ends_only_its_own_absence(host: str) -> None:
     broker = broker_with("/t[@host->a][@to->c] NOT FOLLOWED BY{a = b, 1 h} /r[@host->b] QUIET{c, 1 h}")
     broker.joins.use_clock()
     broker.publish_many(Document(each, f'<t host="{each}" to="{each}"/>', timestamp=at(0)) for each in ("B", host))
-    broker.publish_many([Document("ahead", "<e/>", timestamp=at(100)), reading(50, host=host)])
+    broker.publish_many([Document("ahead", "<e/>", timestamp=at(100)), reading(50, host=host)], together=False)
     found = {each.document_id: each.uncertainty for each in broker.advance(at(10_000))}
     assert found == {"B": None}
 

@@ -35,6 +35,12 @@ BREAKS: list[Break] = [
         "source: {path: inbox, timestamp: modificationTime}",
         "set `source.timestamp: modificationTime`",
     ),
+    Break(
+        "tutorial.md",
+        'Broker(ignore_namespaces=True)\nbroker.register("unanswered"',
+        'Broker(ignore_namespaces=True, timestamp="fileOrder")\nbroker.register("unanswered"',
+        "If a join reads files that have no timestamp",
+    ),
 ]
 
 

@@ -18,7 +18,7 @@ def play(settings, calls):
     outcomes = []
     for method, argument in calls:
         if method == "register":
-            report = broker.register_many(Subscription(**fields) for fields in argument)
+            report = broker.register_many([Subscription(**fields) for fields in argument], keep_state=False)
             outcomes.append([letter.subscription_id for letter in report.refused])
         elif method == "unregister":
             outcomes.append(broker.unregister(argument))

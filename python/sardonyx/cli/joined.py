@@ -15,7 +15,7 @@ from sardonyx.errors import SettingsError, TimestampError
 from sardonyx.inputs.file_batches import Batch, ListBatch
 from sardonyx.joins.declared_times import ALL_STREAMS, DeclaredTime
 from sardonyx.joins.disorder import Disorder, sample_rows
-from sardonyx.joins.due import advance_each
+from sardonyx.joins.due import advance_all, advance_each
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import Extractor
 from sardonyx.joins.file_times import FILE_ORDER, FILE_TIMES, MODIFICATION_TIME, FileTimes
@@ -194,9 +194,14 @@ class Joiner:
         except ValueError as error:
             raise SettingsError(f"--until: {_with_flags(str(error))}") from error
         engine.report_progress([])
-        last_us = {each.stream_set_id: each.clock_us if until_us is None else until_us for each in engine.stream_sets()}
-        times_us = {name: time_us + 1 for name, time_us in last_us.items() if time_us is not None}
-        yield from (output.objects(now_us) for output in advance_each(engine, times_us, now_us))
+        if until_us is None:
+            ends_us = {
+                each.stream_set_id: each.clock_us + 1 for each in engine.stream_sets() if each.clock_us is not None
+            }
+            outputs = advance_each(engine, ends_us, now_us)
+        else:
+            outputs = advance_all(engine, until_us + 1, now_us)
+        yield from (output.objects(now_us) for output in outputs)
 
     def made_up_times(self) -> str | None:
         """A warning if deadlines were judged on the arrivals from a pipe that has never paused, as from `cat`."""

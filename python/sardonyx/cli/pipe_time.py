@@ -17,6 +17,7 @@ __all__ = ["PipeTime"]
 
 _LOOK_US = 1_000_000
 """The least time between two looks at the deadlines."""
+_DAY_US = 86_400_000_000
 _BACKLOG_DOCUMENTS = 100
 """So many documents between two looks are a backlog, if their timestamps run far ahead of the real time."""
 _LONGEST_STEP_US = 5_000_000
@@ -58,9 +59,11 @@ class PipeTime:
         times_us = {}
         for each in stream_sets:
             name = each.stream_set_id
-            idle_us = self._idle[name].time_us(self._settings, uptime_us)
+            idle_us = self._idle[name].time_us(self._settings, uptime_us, each.lateness_us)
             if each.clock_us is None or idle_us is None:
                 continue
+            if each.has_only_dates:  # further documents with the latest date may come for a whole day
+                idle_us -= _DAY_US
             former_us = self._looked_clocks_us.get(name)
             self._looked_clocks_us[name] = each.clock_us
             is_racing = former_us is None or each.clock_us - former_us > elapsed_us + each.lateness_us

@@ -231,15 +231,20 @@ def smallest(failures: Sequence[Scenario], play: Callable[[Scenario], Outcome], 
 
 
 def register(broker: Broker, row: dict[str, Any]) -> None:
-    """Register one join."""
+    """Register one join. As in the definition, it starts empty even if it replaces the same join."""
     broker.register(
-        row["subscription_id"], row["query"], language="xscl", namespaces=row["namespaces"], stream=row["stream"]
+        row["subscription_id"],
+        row["query"],
+        language="xscl",
+        namespaces=row["namespaces"],
+        stream=row["stream"],
+        keep_state=False,
     )
 
 
 def register_many(broker: Broker, rows: Sequence[dict[str, Any]]) -> list[str]:
     """Register joins at once; the ids of those that close a cycle, which nothing else may be refused for."""
-    report = broker.register_many(
+    given = (
         {
             "id": row["subscription_id"],
             "language": "xscl",
@@ -247,6 +252,7 @@ def register_many(broker: Broker, rows: Sequence[dict[str, Any]]) -> list[str]:
         }
         for row in rows
     )
+    report = broker.register_many(given, keep_state=False)
     # Scenarios replace subscriptions, also within one call.
     refused = [letter for letter in report.refused if letter.kind != "duplicate_id"]
     assert {letter.kind for letter in refused} <= set(errors.CycleError.kinds), refused

@@ -66,7 +66,7 @@ class Alone:
         """What it gets of documents that are published under the id `name`; joins remember them."""
         if self.subscription.language == "xscl":
             self.heard += documents
-            yield from entries(self.broker.publish_many(documents, threads=1))[name]
+            yield from entries(self.broker.publish_many(documents, threads=1, together=False))[name]
             return
         for document in documents:
             matched, result, error = self.answer(document)
@@ -149,14 +149,14 @@ class Player:
         sound = self._sound(action.subscriptions)
         for subscription in sound:
             try:
-                self.broker.register(subscription)
+                self.broker.register(subscription, keep_state=False)
             except errors.SubscriptionError as error:
                 refused.append((subscription.subscription_id, error.kind))
         self._registered(sound, refused)
 
     def _register_many(self, action: Action) -> None:
         sound = self._sound(action.subscriptions)
-        report = self.broker.register_many(sound)
+        report = self.broker.register_many(sound, keep_state=False)
         taken = [
             subscription.subscription_id for subscription in sound if self.oracle.first(subscription).refused is None
         ]
@@ -243,7 +243,7 @@ class Player:
         self._compare(action.documents, found)
 
     def _publish_many(self, action: Action) -> None:
-        self._compare(action.documents, entries(self.broker.publish_many(action.documents)))
+        self._compare(action.documents, entries(self.broker.publish_many(action.documents, together=False)))
 
     def _together(self, action: Action) -> None:
         self._compare(action.documents, entries(self.broker.publish_many(action.documents, together=True)))
