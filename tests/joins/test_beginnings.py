@@ -99,7 +99,7 @@ def test_a_late_predecessor_counts_for_a_request_that_arrives_after_it():
 
 
 def test_a_late_predecessor_that_the_state_has_no_room_for_marks_the_absence():
-    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=10_000)))
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=10_000, lateness=0)))
     broker.register("j", NO_ORDER, language="xscl")
     large = replace(event("order", 1, 49), document_id="o" * 20_000)
     found = marks(broker, event("tick", 0, 0), event("tick", 1, 50), large, event("invoice", 1, 54))

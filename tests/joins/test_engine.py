@@ -24,7 +24,7 @@ def event(name, key, second, more=""):
 
 
 def broker_of(*queries, **settings):
-    broker = Broker(BrokerSettings(joins=JoinSettings(**settings)))
+    broker = Broker(BrokerSettings(joins=JoinSettings(**{"lateness": 0} | settings)))
     for query in queries:
         broker.register(query, query, language="xscl")
     return broker

@@ -71,7 +71,7 @@ def test_a_lost_document_is_logged_once(said, method, query, payload, words):
 @pytest.mark.parametrize(
     ("joins", "lost", "words"),
     [
-        ({}, Document("bad", "<ack order='1'/>", timestamp=START - timedelta(milliseconds=1)), "too late"),
+        ({}, Document("bad", "<ack order='1'/>", timestamp=START - timedelta(seconds=61)), "too late"),
         ({}, Document("bad", "<ack order='1'/>", timestamp=START.replace(year=3000)), "too far ahead"),
         ({"timestamps": {"shop": "/*/@at"}}, Document("bad", "<ack order='1'/>", "shop"), "without a valid timestamp"),
         ({"state_bytes": 20_000}, Document("bad", f"<order id='2'>{'x' * 50_000}</order>", None, START), "no room"),

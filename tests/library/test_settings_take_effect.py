@@ -83,7 +83,7 @@ PAST = datetime(2020, 1, 1, tzinfo=UTC)
 NEXT_WEEK = datetime.now(UTC) + timedelta(days=7)
 SENT, TOO_EARLY = ["<sent/>"], ["future_timestamp"] * 2
 JOIN_CASES = [
-    ({"lateness": "1 min"}, (PAST, PAST - timedelta(seconds=5)), ["late_document"], SENT),
+    ({"lateness": "5 min"}, (PAST, PAST - timedelta(seconds=65)), ["late_document"], SENT),
     ({"ahead": "8 d"}, (NEXT_WEEK, NEXT_WEEK), TOO_EARLY, SENT),
     ({"ahead_by_stream": {"shop": "8 d"}}, (NEXT_WEEK, NEXT_WEEK), TOO_EARLY, SENT),
     ({"state_bytes": 1}, (PAST, PAST), SENT, ["state_limit"] * 2),
