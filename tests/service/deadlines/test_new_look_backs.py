@@ -199,7 +199,7 @@ def test_merging_changes_no_notification(past, stepwise, is_dated, tenant):
             registered_at[name] = (step, rig.clock.now(), len(rig.told(f"twin of {name}")))
             while rig.account.is_rebuilding():
                 rig.service.stages.joins.rebuild()
-        for _ in range(4):
+        for _ in range(8):
             rig.service.stages.joins.rebuild()
         rig.run(rig.service._maintenance.fire_deadlines())
         most_states = max(most_states, len(engine_of(rig).rebuilt))
