@@ -732,7 +732,6 @@ class JoinPlan:
         segments: list[JoinSegment] | None,
         inputs: Sequence[tuple[str | None, int | None, bool]],
         advance_us: int | None,
-        has_clock: bool,
         advances: Sequence[tuple[int, int, int]],
         void: bytes,
     ) -> JoinBucket:
@@ -760,7 +759,7 @@ class JoinBucket:
     def finish(self) -> dict[str, Any]:
         """The new `segment`, `clock_us`, `watermarks`, `fired`, `hot_keys`, `void` and `tentative` marks, counts.
 
-        If stream sets have their own clocks, `stream_sets` has the id, largest timestamp and next deadline of each.
+        `stream_sets` has the id, largest timestamp, next deadline and lateness of each stream set.
         """
 
 def join_in_step(
@@ -907,8 +906,6 @@ class JoinState:
         """How many deadlines an advance would fire, counted up to `most`."""
     def report_progress(self, index: Index, inputs: Sequence[tuple[str | None, int | None, bool]]) -> bool:
         """See `JoinEngine.report_progress`; each input has the fields of `InputProgress`."""
-    def use_clock(self, has_clock: bool) -> None:
-        """See `JoinEngine.use_clock`."""
     def is_ambiguous_advance(self, index: Index, time_us: int, is_local: bool) -> bool:
         """Whether the zone of local times decides which deadlines an advance fires; `is_local` describes its time."""
     def keep_utc_like(self, other: JoinState) -> None:
@@ -917,7 +914,7 @@ class JoinState:
         """The named streams that have had a document."""
     def stream_sets(
         self, index: Index
-    ) -> list[tuple[int, list[str | None], int | None, int | None, int | None, bool, bool, int]]:
+    ) -> list[tuple[int, list[str | None], int | None, int | None, int | None, bool, bool, int, list[str | None], int]]:
         """The fields of each `sardonyx.joins.engine.StreamSet`."""
     def timestamps(
         self,

@@ -55,24 +55,6 @@ def test_a_document_is_late_only_for_the_joins_that_have_passed_it():
     assert letter.kind == "late_document" and "also read a stream which is further ahead" in letter.message
 
 
-@pytest.mark.parametrize("has_clock", [False, True])
-def test_another_stream_fires_deadlines_only_without_a_clock(has_clock):
-    broker = broker_of(UNSHIPPED)
-    broker.joins.use_clock(has_clock)
-    broker.publish(event("order", 1, 0))
-    assert told(broker.publish(event("news", 1, 500))) == ([] if has_clock else [("absence", "order1")])
-
-
-def test_a_stream_whose_deadlines_others_fire_early_is_warned_of_once(caplog):
-    broker = broker_of(UNSHIPPED)
-    broker.publish_many([event("order", 1, 0), event("news", 1, 500)])
-    assert caplog.messages == []
-    for key in (2, 3):
-        broker.publish(event("order", key, key))
-    (warning,) = caplog.messages
-    assert "older than the documents of other streams: 1, such as 'order2'" in warning
-
-
 @pytest.mark.parametrize("stream", ["depot", None])
 @pytest.mark.parametrize("read_up_to", [None, 1])
 def test_an_input_that_is_behind_holds_the_watermark_also_after_a_restart(stream, read_up_to):
@@ -141,9 +123,7 @@ def test_absences_and_totals_name_their_keys():
 
 def test_a_restored_state_fires_what_the_running_state_fires_behind_a_derived_stream():
     def new():
-        broker = broker_of(f"{UNSHIPPED} PUBLISH late", "feed/news[id->a] NOT FOLLOWED BY{a = b, 10 s} late//x[id->b]")
-        broker.joins.use_clock()
-        return broker
+        return broker_of(f"{UNSHIPPED} PUBLISH late", "feed/news[id->a] NOT FOLLOWED BY{a = b, 10 s} late//x[id->b]")
 
     running, restored, noon_us = new(), new(), to_microseconds(NOON)
     running.joins.pause(noon_us, Pause([(noon_us - 2, noon_us - 1)], [], list(STREAMS.values()), [], True))

@@ -104,7 +104,6 @@ def test_rules_wait_for_a_backlog_and_are_uncertain_past_an_unread_input(query: 
 @pytest.mark.parametrize("query", ["/r GROUP{10 s} HAVING count() < 1", "/r QUIET{10 s}"])
 def test_a_late_document_makes_uncertain_what_it_might_have_prevented(query: str) -> None:
     broker = broker_with(query)
-    broker.joins.use_clock()
     broker.publish(Document("ahead", "<e/>", timestamp=at(5)))
     assert [each.kind for each in broker.publish(reading(4)).dead_letters] == ["late_document"]
     found = [*broker.publish_many([reading(6), reading(100)]), *broker.advance(at(200))]
@@ -253,7 +252,6 @@ def test_explain_shows_what_leaves_the_window_and_the_quiet_period() -> None:
 def after_late(queries: Iterable[str], late: Iterable[Document]) -> Broker:
     """A broker with a clock, for which some documents before second 10,000 have come too late."""
     broker = broker_with(*queries)
-    broker.joins.use_clock()
     broker.publish(Document("ahead", "<e/>", timestamp=at(10_000)))
     assert {each.kind for each in broker.publish_many(late).dead_letters} == {"late_document"}
     return broker
@@ -300,7 +298,6 @@ def test_a_late_document_concerns_all_values_of_a_key_that_it_does_not_determine
 def test_two_values_that_an_absence_compares_with_one_may_differ() -> None:
     pair = "/r[@host->a][@v->v] JOIN{v = w, 1 h} /t[@host->c][@v->w]"
     broker = broker_with(pair + " NOT FOLLOWED BY{a = b and c = b, 1 s} /s[@host->b] QUIET{a, 1 h}")
-    broker.joins.use_clock()
     late, timely = (Document(f"t{n}", '<t host="B" v="1"/>', timestamp=at(n)) for n in (50, 101))
     broker.publish_many([reading(0), Document("ahead", "<e/>", timestamp=at(100)), late, timely], together=False)
     assert [each.uncertainty for each in broker.advance(at(1000))] == ["unread_input"]
@@ -309,7 +306,6 @@ def test_two_values_that_an_absence_compares_with_one_may_differ() -> None:
 @pytest.mark.parametrize("host", ["Z", "Z" * 100])
 def test_a_late_reply_ends_only_its_own_absence(host: str) -> None:
     broker = broker_with("/t[@host->a][@to->c] NOT FOLLOWED BY{a = b, 1 h} /r[@host->b] QUIET{c, 1 h}")
-    broker.joins.use_clock()
     broker.publish_many(Document(each, f'<t host="{each}" to="{each}"/>', timestamp=at(0)) for each in ("B", host))
     broker.publish_many([Document("ahead", "<e/>", timestamp=at(100)), reading(50, host=host)], together=False)
     found = {each.document_id: each.uncertainty for each in broker.advance(at(10_000))}
@@ -321,7 +317,6 @@ def marks_beside(others: list[str], late: Iterable[Document]) -> list[str | None
     broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1 << 20, lateness=timedelta(0)), threads=1))
     queries = [f"{READING} QUIET{{h, 1 d}}", *others]
     broker.register_many((f"q{number}", query, "xscl") for number, query in enumerate(queries))
-    broker.joins.use_clock()
     broker.publish(Document("ahead", "<e/>", timestamp=at(10_000)))
     broker.publish_many([*late, reading(9_999, host="Z")])
     assert broker.stats()["join_state_bytes"] < 1 << 18
@@ -343,7 +338,6 @@ def test_a_long_backlog_of_few_keys_makes_no_other_key_uncertain() -> None:
 
 def test_late_documents_expire_although_another_stream_stands_still() -> None:
     broker = broker_with(f"A{READING} QUIET{{h, 1 min}}", "B/r QUIET{1 min}")
-    broker.joins.use_clock()
     broker.publish_many([Document("b", "<e/>", "B", at(0)), Document("a", "<e/>", "A", at(100))])
     before = broker.stats()["join_state_bytes"]
     broker.publish_many(replace(reading(n, host=f"h{n}"), stream="A") for n in range(50))
@@ -370,7 +364,6 @@ def test_late_documents_are_remembered_only_for_the_rules_that_read_them_and_as_
 def test_late_documents_take_a_small_share_of_the_state(order: int) -> None:
     broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1 << 20, lateness=timedelta(0)), threads=1))
     broker.register("q", f"{READING} QUIET{{h, 1 d}}", language="xscl")
-    broker.joins.use_clock()
     broker.publish_many([Document("ahead", "<e/>", timestamp=at(10_000))])
     for n in range(3000)[::order]:
         broker.publish(reading(n, host=f"h{n}"))

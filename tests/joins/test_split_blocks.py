@@ -107,7 +107,6 @@ def test_a_costly_entry_makes_only_its_own_total_uncertain() -> None:
 def outcomes(query: str, numbers: range, stream: list[tuple[int, str]], settings: BrokerSettings) -> list[object]:
     """The marks and dead letters of the subscriptions in which a number replaces `#`, for documents at some minutes."""
     broker = Broker(settings)
-    broker.joins.use_clock()
     assert not broker.register_many((str(n), query.replace("#", str(n)), "xscl") for n in numbers).refused
     reports = [
         broker.publish_many([Document(str(minute), text, timestamp=NOW + timedelta(minutes=minute))])

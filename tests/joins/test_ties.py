@@ -207,7 +207,7 @@ def test_a_state_that_is_too_full_to_mark_ties_says_so_once(caplog):
 )
 def test_a_pair_is_uncertain_if_its_nearer_partner_was_late(rest, tmp_path):
     query = "/request[id->a] NEXT{a = b, 1 h} /reply[id->b]" + rest
-    (broker := joining(query, "0 s")).joins.use_clock()
+    broker = joining(query, "0 s")
     broker.publish_many([event("request", 0, key=7), event("request", 0, number=1, key=8), event("other", 10)])
     assert [each.kind for each in broker.publish(event("reply", 5)).dead_letters] == ["late_document"]
     found = list(broker.publish_many([event("reply", 20, key=7), event("reply", 20, number=1, key=8)]))

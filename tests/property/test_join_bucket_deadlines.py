@@ -462,8 +462,8 @@ def of_stream(query, stream):
     return query.replace("S/", f"{stream}/")
 
 
-def test_with_a_clock_another_stream_neither_fires_nor_delays_a_deadline(tmp_path):
-    (both := Both(tmp_path, UNSHIPPED, of_stream(UNSHIPPED, "T"))).use_clock()
+def test_another_stream_neither_fires_nor_delays_a_deadline(tmp_path):
+    both = Both(tmp_path, UNSHIPPED, of_stream(UNSHIPPED, "T"))
     own = both.oracle.broker.joins.stream_sets_reading(["S"])[0]
     both.publish(documents("order", range(9), 0))
     for second in range(1000, 1100, 20):
@@ -476,7 +476,7 @@ def test_with_a_clock_another_stream_neither_fires_nor_delays_a_deadline(tmp_pat
 
 
 def test_a_quiet_stream_set_needs_no_tick_for_the_deadlines_of_another(tmp_path):
-    (both := Both(tmp_path, UNSHIPPED, of_stream(UNSHIPPED, "T"))).use_clock()
+    both = Both(tmp_path, UNSHIPPED, of_stream(UNSHIPPED, "T"))
     own = both.oracle.broker.joins.stream_sets_reading(["S"])[0]
     both.publish(documents("ship", [0], 0))
     for second in range(0, 20, 2):
@@ -484,14 +484,13 @@ def test_a_quiet_stream_set_needs_no_tick_for_the_deadlines_of_another(tmp_path)
         assert both.cluster.times[own][:2] == (at(0), None)
 
 
-def test_stream_sets_share_their_time_if_the_deadlines_of_one_feed_another(tmp_path):
+def test_the_watermark_of_a_reader_fires_the_deadlines_that_feed_it(tmp_path):
     both = Both(
         tmp_path, f"{UNSHIPPED} PUBLISH overdue", "overdue/result->r[.//id->a] FOLLOWED BY{a = b, 1 h} T/ship[id->b]"
     )
-    both.cluster.has_clock = True
     both.publish(documents("order", [1], 0))
-    assert both.cluster.times.keys() == {None}
-    assert both.publish(documents("other", [0], 30, stream="T")).total() == 1
+    assert not both.cluster.publish(documents("other", [0], 30, stream="U"))
+    assert both.cluster.publish(documents("other", [0], 30, stream="T")).total() == 1
 
 
 @pytest.mark.parametrize("pool", [RESTATED[:6], MONITORING], ids=["deadlines", "rules"])
@@ -503,7 +502,6 @@ def test_random_streams_with_their_own_clocks(tmp_path, count, pool):
         random, earlier = Random(seed), []
         queries = [of_stream(query, stream) for stream in "ST" for query in random.sample(pool, 2)]
         both = Both(tmp_path / str(seed), *queries, UNSHIPPED.replace("S/ship", "U/ship"), buckets=1 + seed % 3)
-        both.use_clock()
         for second in range(0, 36, 3):
             batch = []
             for number in range(10):
@@ -544,7 +542,6 @@ def test_an_advance_may_precede_the_first_document(tmp_path):
 def test_a_chain_keeps_the_uncertainty_of_its_first_step(tmp_path, batches):
     query = "S/a[id->a] NEXT{a = b, 1 h} S/b[id->b] FOLLOWED BY{b = c, 1 h} S/c[id->c]"
     both = Both(tmp_path, query, settings=JoinSettings(), buckets=1)
-    both.use_clock()
     both.report(InputProgress(None, at(1), False))
     given = [each for second, name in enumerate("abxc") for each in documents(name, "7", 10 * second)]
     for batch in [given] if batches == 1 else [given[:3], given[3:]]:

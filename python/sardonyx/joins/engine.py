@@ -69,9 +69,9 @@ class StreamSet(NamedTuple):
     """The streams that some joins read, which have a time of their own. Times are microseconds."""
 
     stream_set_id: int
-    """A hash of the names of the streams, the same in every process."""
+    """A hash of the names of the streams and of the paths of the blocks without one, the same in every process."""
     streams: Sequence[str | None]
-    """These streams, and those from which they are derived; None stands for every stream."""
+    """These streams, and those from which they are derived; None stands for any stream in which a path may occur."""
     clock_us: int | None
     """The largest timestamp of the streams; None before their first document."""
     watermark_us: int | None
@@ -84,10 +84,18 @@ class StreamSet(NamedTuple):
     """Whether its documents have stated dates, and no time of day."""
     lateness_us: int = 0
     """The lateness that applies now: 0 after only undated documents."""
+    found_streams: Sequence[str | None] = ()
+    """The streams in which the paths have occurred so far; None stands for the documents without a stream."""
+    family_id: int | None = None
+    """The id without the paths. Stored times and advances may have it in place of `stream_set_id`."""
 
     def reads(self, stream: str | None) -> bool:
-        """Whether the documents of a stream move its time."""
+        """Whether the joins may get documents of a stream, and so wait for its inputs."""
         return None in self.streams or stream in self.streams
+
+    def follows(self, stream: str | None) -> bool:
+        """Whether every document of a stream moves its time."""
+        return stream in self.found_streams or (stream is not None and stream in self.streams)
 
 
 class Pause(NamedTuple):
@@ -144,11 +152,8 @@ class JoinEngine:
         self._warnings = WarningLog()
 
     def new_engine(self) -> JoinEngine:
-        """An engine with the same settings and limits, which has no joins and is advanced by a clock."""
-        engine = JoinEngine(self._new_index(), self.settings, self._cost_limit, self._new_index)
-        engine.use_clock()
-        engine._state.keep_utc_like(self._state)
-        return engine
+        """An engine with the same settings and limits, which has no joins."""
+        return JoinEngine(self._new_index(), self.settings, self._cost_limit, self._new_index)
 
     def attach(self, state: RebuiltState[JoinEngine]) -> None:
         """Let a state answer for its joins from now on. It must have had all documents so far."""
@@ -203,20 +208,12 @@ class JoinEngine:
         """The named streams that have had a document."""
         return self._state.used_streams()
 
-    def use_clock(self, has_clock: bool = True) -> None:
-        """Declare whether the runner advances each stream set by a clock.
-
-        Otherwise a document also fires what is due for the joins of other streams, as an advance does.
-        """
-        self._state.use_clock(has_clock)
-
     def set_lateness(self, lateness_us: int) -> None:
         """Go on with another `lateness`; no watermark goes back. For the service. A change copies the whole state."""
         if lateness_us == self.settings["lateness_us"]:
             return
         settings = self.settings | {"lateness_us": lateness_us}
         changed = new_state({**settings, "cost_limit": self._cost_limit})
-        changed.use_clock(True)
         changed.restore(self.index, self._state.save(self.index))
         changed.keep_utc_like(self._state)
         self.settings = settings
@@ -311,12 +308,13 @@ class JoinEngine:
                 # The clock of the main state stands still while none of its joins reads these streams.
                 clock_us = max((each.clock_us for each in (own, other) if each.clock_us is not None), default=None)
                 used = (each.lateness_us for each in (own, other) if each.clock_us is not None)
-                merged = own._replace(clock_us=clock_us, next_deadline_us=next_us)
+                streams = list(dict.fromkeys((*own.found_streams, *other.found_streams)))
+                merged = own._replace(clock_us=clock_us, next_deadline_us=next_us, found_streams=streams)
                 found[own.stream_set_id] = merged._replace(lateness_us=max(used, default=own.lateness_us))
         return list(found.values())
 
     def stream_sets_reading(self, streams: Collection[str | None]) -> list[int]:
-        """The ids of the stream sets whose time the documents of some streams move."""
+        """The ids of the stream sets that may get documents of some streams."""
         return [each.stream_set_id for each in self.stream_sets() if any(map(each.reads, streams))]
 
     def pending(self, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:

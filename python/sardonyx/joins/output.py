@@ -65,11 +65,6 @@ _WARNINGS = {
         "timestamp: %s, such as %r. Give each event its own id"
     ),
     "hot_key": f"joins that get slower with each document of a key: %s, such as %r. {HOT_KEY}",
-    "lagging": (
-        "documents of joins with deadlines that are older than the documents of other streams: %s, such as %r. Those "
-        "streams fire their deadlines, perhaps before their partners come. Raise JoinSettings.lateness, or join the "
-        "streams separately. This is not logged again"
-    ),
     "nearly_full": (
         "times that the state of joins has become seven eighths full: %s, such as at the document %r. Until it "
         "shrinks, an absence whose reply came just before its request may not be marked as uncertain. Raise "
@@ -104,7 +99,6 @@ class JoinWarning(NamedTuple):
         "belated_reply",
         "conflict",
         "hot_key",
-        "lagging",
         "nearly_full",
         "same_id",
         "tie",
@@ -127,20 +121,18 @@ class WarningLog:
     """Logs the warnings of one runner. Thread-safe."""
 
     def __init__(self) -> None:
-        self._has_lagged = False
         self._logged: set[JoinWarning] = set()
 
     def add(self, warnings: Counter[JoinWarning]) -> None:
-        """Log one line for each kind of warning. A stream that lags goes on lagging, so that is logged once."""
+        """Log one line for each kind of warning."""
         new = Counter({each: count for each, count in warnings.items() if each not in self._logged})
         self._logged.update(each for each in new if each.kind in ("tie", "same_id", "hot_key"))
         for (kind, subject), count in summarised(new).items():
             # On Spark, every task gives the warnings of extraction, and the driver logs each topic once.
             if kind in TIME_WARNINGS:
                 _log.warning(TIME_WARNINGS[kind], subject, extra={"sardonyx_topic": kind})
-            elif kind != "lagging" or not self._has_lagged:
+            else:
                 _log.warning(_WARNINGS[kind], f"{count:,}", subject)
-            self._has_lagged |= kind == "lagging"
 
 
 @dataclass(frozen=True, slots=True)

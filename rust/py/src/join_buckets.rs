@@ -56,8 +56,6 @@ struct FiredItems {
     /// The id, `done`, `certain` and `rung` of each stream set.
     #[pyo3(default)]
     sets: Vec<Vec<i128>>,
-    #[pyo3(default)]
-    others_us: Option<i64>,
     rung_us: i64,
     mark: u64,
     epoch: u64,
@@ -66,7 +64,7 @@ struct FiredItems {
 impl TryFrom<FiredItems> for FiringProgress {
     type Error = PyErr;
 
-    fn try_from(FiredItems { sets, others_us, rung_us, mark, epoch }: FiredItems) -> PyResult<FiringProgress> {
+    fn try_from(FiredItems { sets, rung_us, mark, epoch }: FiredItems) -> PyResult<FiringProgress> {
         let read = |numbers: Vec<i128>| {
             let time = |place: usize| i64::try_from(*numbers.get(place)?).ok();
             let until = FiredUntil { done: time(1)?, certain: time(2)?, rung: time(3).unwrap_or(i64::MIN) };
@@ -74,17 +72,17 @@ impl TryFrom<FiredItems> for FiringProgress {
         };
         let sets = sets.into_iter().map(read).collect::<Option<_>>();
         let sets = sets.ok_or_else(|| PyValueError::new_err("a stream set needs an id and two times"))?;
-        Ok(FiringProgress { sets, shared_limit: others_us, rung: rung_us, mark, epoch })
+        Ok(FiringProgress { sets, rung: rung_us, mark, epoch })
     }
 }
 
 impl From<FiringProgress> for FiredItems {
-    fn from(FiringProgress { sets, shared_limit: others, rung, mark, epoch }: FiringProgress) -> FiredItems {
+    fn from(FiringProgress { sets, rung, mark, epoch }: FiringProgress) -> FiredItems {
         let numbers = |(id, until): (u64, FiredUntil)| -> Vec<i128> {
             vec![id.into(), until.done.into(), until.certain.into(), until.rung.into()]
         };
         let sets = sets.into_iter().map(numbers).collect();
-        FiredItems { sets, others_us: others, rung_us: rung, mark, epoch }
+        FiredItems { sets, rung_us: rung, mark, epoch }
     }
 }
 
@@ -252,7 +250,6 @@ impl JoinPlan {
         segments: Option<Vec<Py<JoinSegment>>>,
         inputs: Inputs,
         advance_us: Option<i64>,
-        has_clock: bool,
         advances: Vec<(u64, i64, i64)>,
         void: &[u8],
     ) -> PyResult<JoinBucket> {
@@ -268,7 +265,6 @@ impl JoinPlan {
             segments,
             fired: time.fired.clone(),
             advance: advance_us,
-            has_clock,
             advances,
             void: marks_of(void),
         };

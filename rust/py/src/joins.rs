@@ -241,7 +241,6 @@ impl JoinState {
             lateness_us,
             hold_timeout_us,
             grace_us,
-            has_clock: false,
             ahead_us,
             ahead_us_by_stream,
             zones_digest: paths.zones_digest(),
@@ -347,8 +346,12 @@ impl JoinState {
     ) -> PyResult<Bound<'py, PyDict>> {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
         let (tables, warnings) = self.taken_apart(py, index, &columns, threads, false, |messages, errors| {
-            let warnings = self.session.warnings_about(&index.subscriptions().joins().snapshot(), &messages);
-            Ok(([witness_table(&messages).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?], warnings))
+            let population = index.subscriptions().joins().snapshot();
+            let warnings = self.session.warnings_about(&population, &messages);
+            Ok((
+                [witness_table(&population, &messages).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?],
+                warnings,
+            ))
         })?;
         let dict = table_dict(py, ["witnesses", "errors"], tables)?;
         dict.set_item("warnings", named_warnings(&warnings))?;
@@ -424,11 +427,6 @@ impl JoinState {
         work(py, || Ok(self.session.report_progress(index.subscriptions().joins(), time::progress_of(inputs))))
     }
 
-    /// Says whether the runner advances each stream set by itself.
-    fn use_clock(&self, py: Python<'_>, has_clock: bool) {
-        py.detach(|| self.session.use_clock(has_clock));
-    }
-
     /// Whether the zone of local times decides which deadlines an advance to a time fires.
     fn is_ambiguous_advance(&self, py: Python<'_>, index: &Index, time_us: i64, is_local: bool) -> PyResult<bool> {
         work(py, || Ok(self.session.is_ambiguous_advance(index.subscriptions().joins(), time_us, is_local)))
@@ -447,21 +445,7 @@ impl JoinState {
     /// The time of each stream set.
     fn stream_sets(&self, py: Python<'_>, index: &Index) -> PyResult<Vec<time::StreamSet>> {
         let all = work(py, || Ok(self.session.stream_sets(index.subscriptions().joins())))?;
-        Ok(all
-            .into_iter()
-            .map(|set| {
-                (
-                    set.id,
-                    set.streams,
-                    set.clock,
-                    set.watermark,
-                    set.next_deadline,
-                    set.has_absences,
-                    set.has_only_dates,
-                    set.lateness,
-                )
-            })
-            .collect())
+        Ok(all.into_iter().map(time::stream_set).collect())
     }
 
     /// The timestamps of documents, and why some have none. Nothing is kept.
@@ -734,10 +718,10 @@ impl WitnessRows {
     }
 }
 
-fn witness_table(messages: &[ExtractedDocument<'_>]) -> Result<RecordBatch, ArrowError> {
+fn witness_table(population: &Population, messages: &[ExtractedDocument<'_>]) -> Result<RecordBatch, ArrowError> {
     let mut witnesses = LargeBinaryBuilder::new();
     for message in messages {
-        witnesses.append_value(encode_witnesses(message));
+        witnesses.append_value(encode_witnesses(population, message));
     }
     let columns: Vec<(&str, ArrayRef, bool)> = vec![
         ("document", Arc::new(messages.iter().map(|message| message.number).collect::<UInt32Array>()), false),

@@ -42,6 +42,6 @@ pub(crate) fn complete_progress(
     let time = |key: &str| stored.get_item(key)?.map_or(Ok(None), |time| time.extract::<Option<i64>>());
     Ok(match time("done_us")?.zip(time("certain_us")?) {
         Some((done, certain)) => upgrade::firing_progress(plan, progress, done, certain),
-        None => progress,
+        None => upgrade::with_family_members(plan, progress),
     })
 }

@@ -16,7 +16,8 @@ QUERIES = {"same key": _UNSHIPPED + " QUIET{a, 1 h}", "other key": _UNSHIPPED + 
 
 def registered() -> Broker:
     play(broker := Broker(), [*joins(QUERIES)])
-    broker.joins.use_clock()
+    if hasattr(broker.joins, "use_clock"):  # up to release 0.7.0
+        broker.joins.use_clock()
     return broker
 
 

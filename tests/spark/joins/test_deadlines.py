@@ -280,8 +280,6 @@ def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tm
     run(lambda joined, _: found.update(collected(joined)))
     assert found == oracle.publish([document for batch in batches for document in batch])
     assert Counter(row[1] for row in found) == {"unshipped": 3, "too few": 4, "changed": 4, "sum": 3}
-    has_own_clocks = "stream_sets" in json.loads((tmp_path / "state/sardonyx-idle.json").read_text())
-    assert has_own_clocks == (trigger != "available_now")
 
 
 def test_the_batch_that_ends_a_listing_does_not_make_the_next_listing_late(spark, tmp_path):

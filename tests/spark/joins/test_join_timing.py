@@ -41,7 +41,7 @@ def join(request, tmp_path, monkeypatch):
 
     def join(*events, **timing):
         number = len(driver.told.rows)
-        driver.batch(number, documents_of(events), Timing(has_clock=True, **timing))
+        driver.batch(number, documents_of(events), Timing(**timing))
         if request.param != "runs on":
             driver.restart()
         if request.param == "replays":  # the logged timing counts, and not that of now
@@ -97,7 +97,7 @@ def test_each_stream_set_keeps_its_own_idle_time(idle_time):
     idle.note({1: SetTime(100, 150, 0), 2: SetTime(9500, None, 0)})
     idle._uptime.total_us += 1
     idle._save()
-    assert idle_time().timing(is_tick=True, has_clock=True) == ((), None, True, [(1, 100, 151), (2, 9500, 9501)])
+    assert idle_time().timing(is_tick=True, has_clock=True) == ((), None, [(1, 100, 151), (2, 9500, 9501)], None)
 
 
 def test_stream_sets_continue_the_idle_time_of_a_release(idle_time, tmp_path):
@@ -108,8 +108,9 @@ def test_stream_sets_continue_the_idle_time_of_a_release(idle_time, tmp_path):
     assert idle.timing(is_tick=False, has_clock=True).advance_us is None
     idle.note({1: SetTime(100, 150, 0)})
     assert idle.timing(is_tick=False, has_clock=True).advances == [(1, 100, 160)]
-    idle.note({None: SetTime(100, 150, 0)})
-    assert idle.timing(is_tick=True, has_clock=False).advance_us == 160
+    idle.note({2: SetTime(100, 150, 0)})  # a join without a stream has another id now
+    assert idle.timing(is_tick=False, has_clock=False).advances == []
+    assert idle.timing(is_tick=True, has_clock=False).advances == [(2, 100, 160)]
 
 
 def test_only_stream_sets_with_dated_documents_wait_for_lateness(idle_time):

@@ -53,10 +53,6 @@ class Both:
         assert self.cluster.next_deadline_us is None or self.cluster.next_deadline_us >= time_us
         return found
 
-    def use_clock(self):
-        self.oracle.broker.joins.use_clock()
-        self.cluster.has_clock = True
-
     def advance_one(self, set_id, time_us):
         clock_us, alarm_us, _ = self.cluster.times[set_id]
         found = self.cluster.publish([], advances=[Advance(set_id, clock_us, time_us)])

@@ -114,7 +114,6 @@ class Cluster:
         self.stores, self.saved, self.random = defaultdict(MapState), None, Random(buckets)
         self.due, self.arrival_us, self.progress = {}, None, ()
         self.has_arrival = True
-        self.has_clock = False
         folder.mkdir(exist_ok=True)
 
     def change(self, subscriptions):
@@ -170,7 +169,7 @@ class Cluster:
         )
         plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved))
         task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
-        task = replace(task, advance_us=advance_us, progress=self.progress, has_clock=self.has_clock, advances=advances)
+        task = replace(task, advance_us=advance_us, progress=self.progress, advances=advances)
         task = task if as_table else self._repairing(task)
         routed = [task.tick()]
         if documents:

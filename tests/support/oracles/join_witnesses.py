@@ -330,13 +330,16 @@ class Material:
             self.plans[id(query)] = Plan(query)
         return self.plans[id(query)]
 
+    def tree(self, message: Message) -> Tree:
+        if message.xml not in self.trees:
+            self.trees[message.xml] = Tree(message.xml)
+        return self.trees[message.xml]
+
     def rows(self, plan: Plan, number: int, message: Message) -> list[Row]:
         """The witnesses of a block in a document."""
         key = (id(plan.query), number, message.xml)
         if key not in self.witnesses:
-            if message.xml not in self.trees:
-                self.trees[message.xml] = Tree(message.xml)
             self.witnesses[key] = witnesses(
-                plan.query.blocks[number], plan.operands[number], plan.paths, self.trees[message.xml]
+                plan.query.blocks[number], plan.operands[number], plan.paths, self.tree(message)
             )
         return [Row(message, root, nodes) for root, nodes in self.witnesses[key]]

@@ -79,8 +79,8 @@ class Definition:
 
     def __init__(self, lateness_us: int = 0, material: Material | None = None, most: int = 1_000_000) -> None:
         """`most`: combinations of one query beyond which `TooManyError` is raised."""
-        self.clocks = Clocks(lateness_us)
         self.material = Material() if material is None else material
+        self.clocks = Clocks(lateness_us, self.material.tree)
         self.most = most
         self.batch = 0
         self.seen: dict[tuple[str | None, str, int], tuple[Message, int]] = {}
@@ -117,6 +117,7 @@ class Definition:
         if not self.hears:
             self._end_batch(self.clocks.advance(NEVER))
             return Report([], 0)
+        self.clocks.find_paths(messages)
         for message in messages:
             verdicts = self._verdicts(message, self.batch, self.clocks.watermarks)
             if self.clocks.is_behind(message) and (True not in verdicts or message.key in self.published):

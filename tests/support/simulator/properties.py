@@ -9,7 +9,6 @@ from typing import NamedTuple
 from tests.support.simulator import delivery
 from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage
 from tests.support.simulator.excuses import Excuses
-from tests.support.simulator.model import CLOCK_SKEW
 from tests.support.simulator.oracle import Oracle
 
 
@@ -36,10 +35,9 @@ class _Run:
         with _logged_warnings() as self.warnings:
             self.outcome = runner.run(scenario)
         self.oracle = Oracle(world)
-        self.queries = [query for query in world.queries if runner.has_clock or not _is_hurried(query, world)]
-        names = {query.id for query in self.queries}
-        self.found = [(each, answer) for each, answer in self.outcome.answers(world) if each.query in names]
-        self.expected = Counter(self.shown(each) for each in self.oracle.answers().elements() if each.query in names)
+        self.queries = world.queries
+        self.found = list(self.outcome.answers(world))
+        self.expected = Counter(map(self.shown, self.oracle.answers().elements()))
         is_long = any(each.end - each.start > HOLD_TIMEOUT for each in scenario.all(Outage))
         self.hold_has_ended = is_long and runner.has_clock
         self.exact = {query.id for query in self.queries if not self.hold_has_ended or _outlasts_holds(query)}
@@ -62,12 +60,6 @@ def _logged_warnings():
         yield messages
     finally:
         logger.removeHandler(handler)
-
-
-def _is_hurried(query, world):
-    """Without a clock, a document of a stream that is ahead fires the deadlines of the other streams."""
-    skew = CLOCK_SKEW["archive" if "archive/" in query.text else "shop"]
-    return query.waits and any(CLOCK_SKEW[stream] > skew for each in world.inputs for stream in each.streams)
 
 
 def _outlasts_holds(query):

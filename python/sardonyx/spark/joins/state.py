@@ -15,6 +15,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
@@ -101,7 +102,6 @@ class JoinedBatch(NamedTuple):
 def run_batch(engine: JoinEngine, batch: LoggedBatch) -> JoinedBatch:
     """Join the documents of a batch, and let time pass."""
     timing, now_us = batch.timing, batch.arrival_us or 0
-    engine.use_clock(timing.has_clock)
     engine.report_progress(timing.progress)
     if batch.outage is not None:
         engine.pause(now_us, batch.outage.before_documents())
@@ -111,20 +111,38 @@ def run_batch(engine: JoinEngine, batch: LoggedBatch) -> JoinedBatch:
         output = engine.advance(timing.advance_us, now_us)
     if batch.outage is not None:
         engine.pause(now_us, batch.outage.after_documents(batch.frontier_us))
-    return JoinedBatch(engine, batch.witnesses, output, batch.arrival_us, _advance(engine, timing.advances, now_us))
+    advanced = _advance_by_other_streams(engine, batch, now_us) + _advance(engine, timing.advances, now_us)
+    return JoinedBatch(engine, batch.witnesses, output, batch.arrival_us, advanced)
+
+
+def _advance_by_other_streams(engine: JoinEngine, batch: LoggedBatch, now_us: int) -> list[JoinOutput]:
+    """Fire the deadlines of `Timing.shared_time`. A batch behind the watermark counts with its largest timestamp."""
+    if batch.timing.shared_time is None or engine.clock_us is None or not batch.witnesses.num_rows:
+        return []
+    lateness_us = batch.settings["lateness_us"]
+    watermark_us = engine.clock_us - lateness_us
+    unnamed = [each.stream_set_id for each in engine.stream_sets() if None in each.streams]
+    outputs = [engine.advance(watermark_us, now_us, stream_sets=unnamed)]
+    if batch.timing.shared_time == "all":
+        latest_us = pc.max(batch.witnesses["timestamp_us"]).as_py()
+        outputs.append(engine.advance(watermark_us if latest_us >= watermark_us else latest_us - lateness_us, now_us))
+    return [output for output in outputs if not output.is_empty]
 
 
 def _advance(engine: JoinEngine, advances: Sequence[Advance], now_us: int) -> list[JoinOutput]:
     """Let time pass for the stream sets that are still idle."""
-    sets = {each.stream_set_id: each for each in engine.stream_sets()} if advances else {}
-    idle = [each for each in advances if (own := sets.get(each.stream_set_id)) and own.clock_us == each.clock_us]
-    # A stream set has the streams of those that publish to it, and their results come first.
-    idle.sort(key=lambda each: len(sets[each.stream_set_id].streams))
-    return [
-        engine.advance(time_us, now_us, stream_sets=[set_id])
-        for set_id, _, time_us in idle
-        if engine.due_before(time_us, 1, [set_id])
-    ]
+    sets = engine.stream_sets() if advances else []
+    clocks_us = {each.family_id: engine.clock_us for each in sets} | {
+        each.stream_set_id: each.clock_us for each in sets
+    }
+    idle = [each for each in advances if clocks_us.get(each.stream_set_id) == each.clock_us]
+    outputs: list[JoinOutput] = []
+    for _ in sets:  # a deadline waits for the earlier deadlines upstream of it
+        due = [each for each in idle if engine.due_before(each.time_us, 1, [each.stream_set_id])]
+        if not due:
+            break
+        outputs += (engine.advance(each.time_us, now_us, stream_sets=[each.stream_set_id]) for each in due)
+    return outputs
 
 
 class DurableJoins:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from sardonyx.joins.progress import InputProgress
 
@@ -21,8 +21,8 @@ class SetTime(NamedTuple):
     """`StreamSet.lateness_us`; None if it is unknown, so that the setting applies."""
 
 
-JoinTimes = Mapping[int | None, SetTime]
-"""By the id of a stream set. Where the stream sets have no clocks of their own, the key None stands for all of them."""
+JoinTimes = Mapping[int, SetTime]
+"""By the id of a stream set."""
 
 
 class Advance(NamedTuple):
@@ -42,10 +42,10 @@ class Timing(NamedTuple):
     """The inputs that are not caught up after the batch."""
     advance_us: int | None = None
     """In a batch without documents, the time before which the deadlines of all stream sets fire."""
-    has_clock: bool = False
-    """Whether time passes for each stream set by itself, so that documents fire no deadlines of other streams."""
     advances: Sequence[Advance] = ()
-    """With a clock, the idle time of the stream sets; it passes after the documents."""
+    """The idle time of single stream sets; it passes after the documents."""
+    shared_time: Literal["all", "without_stream"] | None = None
+    """In a converted log, the joins whose deadlines the documents of any stream have fired. A replay must do so too."""
 
     def logged(self) -> dict[str, Any]:
         """The fields as JSON has them."""
@@ -57,7 +57,7 @@ class Timing(NamedTuple):
         """From a record with the fields of `logged`."""
         progress = [InputProgress(*each) for each in logged["progress"]]
         advances = [Advance(*each) for each in logged["advances"]]
-        return cls(progress, logged["advance_us"], logged["has_clock"], advances)
+        return cls(progress, logged["advance_us"], advances, logged["shared_time"])
 
 
 UNTIMED = Timing()

@@ -3,9 +3,8 @@
 While deadlines are open, a thread of the driver counts the time for which the query runs, and writes a tick when the
 first deadline is due. The time of an advance is logged with its batch, like the documents.
 
-Each stream set has its own idle time, which passes in any batch. The joins of a query that ends by itself share one,
-and so do joins on the executors if the deadlines of one stream set feed another. That one passes only in a batch that
-has nothing but ticks.
+Each stream set has its own idle time, which passes in any batch. In a query that ends by itself, or whose backlog is
+unknown, it passes only in a batch that has nothing but ticks.
 """
 
 from __future__ import annotations
@@ -63,7 +62,7 @@ class IdleTime:
         self._uptime = Uptime(STALL_US, saved.get("uptime_us", 0))
         rows = saved.get("stream_sets") or [(None, saved.get("idle", ()), saved.get("next_us"))]
         self._sets: dict[int | None, tuple[Idle, int | None]] = {key: (Idle(*idle), due) for key, idle, due in rows}
-        """The idle time and the first deadline, by the keys of `JoinTimes`."""
+        """The idle time and the first deadline, by stream set. In a saved file, None may stand for all of them."""
         self._lateness_us: dict[int | None, int | None] = dict(saved.get("lateness_us", ()))
         self._lock, self._closed = threading.Lock(), threading.Event()
         self._is_watching = self._awaits_batch = False
@@ -80,26 +79,28 @@ class IdleTime:
         advances = [
             Advance(key, clock_us, times[key])
             for key, clock_us in clocks.items()
-            if has_clock and key is not None and clock_us is not None
+            if (has_clock or is_tick) and key is not None and clock_us is not None
         ]
-        return Timing((), times.get(None) if is_tick else None, has_clock, advances)
+        return Timing((), times.get(None) if is_tick else None, advances)
 
     def note(self, times: JoinTimes | None) -> None:
         """Record the times of the joins after a batch, if known, before Spark commits it."""
         with self._lock:
             before, had_deadlines = (self._sets, self._lateness_us), self._has_deadlines()
             if times is not None:
-                self._sets = {key: (self._seeing(key, each.clock_us), each.due_us) for key, each in times.items()}
+                self._sets = {key: (self._seeing(key, times), each.due_us) for key, each in times.items()}
                 self._lateness_us = {key: each.lateness_us for key, each in times.items()}
             self._awaits_batch = False
             if before != (self._sets, self._lateness_us) and (had_deadlines or self._has_deadlines()):
                 self._save()
             self._watch()
 
-    def _seeing(self, key: int | None, clock_us: int | None) -> Idle:
-        """A stream set without an idle time continues the shared one, and the other way round."""
+    def _seeing(self, key: int, times: JoinTimes) -> Idle:
+        """A new stream set continues the shared idle time, or that of a former set with the same largest timestamp."""
+        clock_us = times[key].clock_us
         known = self._sets.get(key) or self._sets.get(None)
-        idle = known[0] if known else self._latest() if key is None else Idle()
+        former = (idle for other, (idle, _) in self._sets.items() if other not in times and idle.clock_us == clock_us)
+        idle = known[0] if known else max(former, default=Idle())
         return idle.seeing(clock_us, self._uptime.total_us)
 
     def _latest(self) -> Idle:

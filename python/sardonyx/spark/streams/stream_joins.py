@@ -175,7 +175,7 @@ class StreamJoins:
         if self._idle is None:
             return BegunBatch(batch_id, rows, is_tick=False, timing=Timing())
         is_tick = self._idle.ticks.is_alone(batch_id)
-        # Whether the ticks of this query will let time pass for each stream set by itself.
+        # Whether idle time also passes in the batches that have documents.
         has_clock = bool(self._checkpoint.logs.offsets(batch_id)) and runs_until_stopped(rows.sparkSession)
         return BegunBatch(batch_id, rows, is_tick, self._idle.timing(is_tick=is_tick, has_clock=has_clock))
 
@@ -296,7 +296,7 @@ class StreamJoins:
                 batch.batch_id, state_bytes, is_held=bool(timing.progress), is_limited=backlog.is_limited
             )
         if backlog.is_unknown:  # a stream set without documents may have them in that backlog
-            return timing._replace(has_clock=False, advances=timing.advances if batch.is_tick else ())
+            return timing._replace(advances=timing.advances if batch.is_tick else ())
         return timing
 
     def _for_sink(self, rows: DataFrame, *, is_known_empty: bool) -> DataFrame:

@@ -274,7 +274,8 @@ def _placed_batch(index: _core.Index, witnesses: pa.Table, about: Mapping[str, A
         about["settings"],
         about["arrival_us"],
         _with_undated(_with_witnesses(witnesses, encoded), about["arrival_us"]),
-        Timing.of_logged(about),
+        # Any document moved the time of joins without a stream and, unless the query had a clock, that of all joins.
+        Timing.of_logged(about)._replace(shared_time="without_stream" if about.get("has_clock") else "all"),
         InputOutage(*about["outage"]) if about["outage"] else None,
     )
 

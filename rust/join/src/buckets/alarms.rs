@@ -6,7 +6,7 @@
 //! loaded has nothing due, whatever the state derives for it from tuples that it shares with loaded keys.
 //!
 //! An alarm may name no stream set, as for a tuple from another bucket. It then rings with the stream set that is
-//! furthest ahead.
+//! furthest ahead. An alarm that names a family rings with each of its members.
 //!
 //! Every deadline before the watermark has fired. A later deadline that an advance has fired would be derived again, so
 //! segments also record the ids of *emitted* results.
@@ -64,8 +64,6 @@ pub struct FiredUntil {
 pub struct FiringProgress {
     /// Sorted by stream set.
     pub sets: Vec<(StreamSetId, FiredUntil)>,
-    /// The watermark up to which the batch has fired the timers of all stream sets.
-    pub shared_limit: Option<i64>,
     /// The alarms without a stream set before this time have rung.
     pub rung: i64,
     /// The tentative mark of the batch.
@@ -266,19 +264,21 @@ impl Shard {
     /// Rings the alarms before the end that is given for each stream set, and returns their keys.
     pub(super) fn ring_alarms(&mut self, ends: &[(StreamSetId, i64)]) -> Vec<PartitionKey> {
         let furthest = ends.iter().map(|(_, end)| *end).fold(self.alarms.rung, i64::max);
-        let mut times: Map<Option<StreamSetId>, Range<i64>> = Map::default();
-        times.insert(None, self.alarms.rung..furthest);
+        let mut times: Map<Option<StreamSetId>, Vec<Range<i64>>> = Map::default();
+        times.entry(None).or_default().push(self.alarms.rung..furthest);
         self.alarms.rung = furthest;
         for (set, end) in ends.iter().copied() {
             let rung = self.alarms.rung_of(set);
-            times.insert(Some(set), rung..end);
+            for name in [set, self.plan.population().stream_sets().family_of(set)] {
+                times.entry(Some(name)).or_default().push(rung..end);
+            }
             self.alarms.rung_by_set.insert(set, rung.max(end));
         }
         let mut keys = Vec::new();
-        for range in merge_ranges(times.values().cloned().collect()) {
+        for range in merge_ranges(times.values().flatten().cloned().collect()) {
             for note in self.segments.iter().flat_map(|segment| segment.alarms(range.clone())) {
                 let (key, set) = read_alarm(note);
-                if times.get(&set).is_some_and(|range| range.contains(&record::expiry(note))) {
+                if times.get(&set).into_iter().flatten().any(|range| range.contains(&record::expiry(note))) {
                     keys.push(key);
                 }
             }
@@ -290,7 +290,8 @@ impl Shard {
     pub(super) fn keys_due_within(&self, set: StreamSetId, times: &Range<i64>) -> Vec<PartitionKey> {
         let segments = self.segments.iter().filter(|_| !times.is_empty());
         let alarms = segments.flat_map(|segment| segment.alarms(times.clone())).map(read_alarm);
-        alarms.filter(|(_, own)| own.is_none_or(|own| own == set)).map(|(key, _)| key).collect()
+        let names = [set, self.plan.population().stream_sets().family_of(set)];
+        alarms.filter(|(_, own)| own.is_none_or(|own| names.contains(&own))).map(|(key, _)| key).collect()
     }
 
     /// The first open deadline of each loaded key and stream set.
@@ -323,12 +324,12 @@ impl Shard {
         let mut next: Map<StreamSetId, i64> = Map::default();
         for set in self.plan.deadline_sets.iter().copied() {
             let (named, unnamed) = (self.alarms.rung_of(set), self.alarms.rung);
+            let family = self.plan.population().stream_sets().family_of(set);
             let first = |segment: &Segment| match self.plan.deadline_sets.len() {
                 1 => segment.first_alarm(named.min(unnamed)),
-                _ => segment
-                    .first_alarm_of(Some(set), named)
+                _ => [(Some(set), named), (Some(family), named), (None, unnamed)]
                     .into_iter()
-                    .chain(segment.first_alarm_of(None, unnamed))
+                    .filter_map(|(name, from)| segment.first_alarm_of(name, from))
                     .min(),
             };
             if let Some(time) = self.segments.iter().filter_map(first).min() {
@@ -412,7 +413,11 @@ impl Engine {
                 .expect("a record of a verified segment");
         }
         for note in shard.notes(NoteKind::PossibleLoss, MISSED_KEY).filter(|note| record::expiry(note) >= done) {
-            self.state.missed.restore(&mut Reader::new(record::content(note))).expect("a record of a verified segment");
+            let sets = shard.plan.population().stream_sets();
+            self.state
+                .missed
+                .restore(&mut Reader::new(record::content(note)), sets)
+                .expect("a record of a verified segment");
         }
         shard.alarms.lost_measures = self.state.lost_measures.clone();
         self.state.limit_missed();

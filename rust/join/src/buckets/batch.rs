@@ -35,9 +35,6 @@ pub struct BatchInput {
     /// After the documents, the timers of all stream sets that are due before this time fire. With `None`, a table
     /// fires those up to and including its largest timestamp, and a stream has no such advance.
     pub advance: Option<i64>,
-    /// Whether the runner lets time pass by its wall clock, through `advances`. Otherwise the documents of any stream
-    /// fire the timers of all stream sets.
-    pub has_clock: bool,
     /// Advances of single stream sets, after the documents: the stream set, its largest timestamp, and the time before
     /// which its timers fire. A document that moves that timestamp cancels the advance.
     pub advances: Vec<(StreamSetId, i64, i64)>,
@@ -87,8 +84,7 @@ pub struct BatchSummary {
     pub fired: Option<FiringProgress>,
     /// No deadline of a stream is due before this time; `None` if there is none.
     pub next_deadline: Option<i64>,
-    /// Set if the runner advances each stream set separately.
-    pub stream_sets: Option<Vec<StreamSetTimes>>,
+    pub stream_sets: Vec<StreamSetTimes>,
     /// The open deadlines of a table.
     pub open_deadlines: u64,
     /// Documents, late ones and duplicates included.

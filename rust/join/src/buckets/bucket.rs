@@ -16,7 +16,7 @@ use super::partition::{shard_of, take_shard};
 use super::plan::PartitionPlan;
 use super::record;
 use super::retention::Retention;
-use super::route::{CLOCK, COPIED, HOME, ParcelEntry, REFUSED, REPEATS, UNDATED};
+use super::route::{CLOCK, COPIED, HOME, ParcelEntry, REFUSED, REPEATS, ROOT_PATH, UNDATED};
 use super::screening::{ambiguity_of, flush_dates, load_dates, screen_clocks};
 use super::segment::{SegmentWriter, SharedBytes};
 use super::shard::Shard;
@@ -114,7 +114,7 @@ impl Bucket {
     /// If the parcels are malformed.
     pub fn new(plan: Arc<PartitionPlan>, settings: Settings, batch: BatchInput, parcels: SharedBytes) -> Read<Bucket> {
         let BatchInput { number, buckets, arrival, output_bytes, watermarks, progress, segments, .. } = batch;
-        let BatchInput { mut fired, advance, has_clock, mut advances, void, .. } = batch;
+        let BatchInput { mut fired, advance, mut advances, void, .. } = batch;
         let (mut engine, is_table) = (Engine::new(settings), segments.is_none());
         engine.state.partition =
             Some(Box::new(Shard::new(plan.clone(), &engine.state.settings, number, buckets, segments)));
@@ -124,22 +124,22 @@ impl Bucket {
         engine.state.watermarks.report_progress(progress);
         engine.totals.loss_aliases = (!is_table).then(|| LossAliases::new(plan.converter.loss_aliases()));
         engine.quiet.unstored = (!is_table).then(UnstoredResults::default);
-        // An open deadline would have to hold the watermark of the stream sets that get its results, and the buckets
-        // cannot agree on that. So such joins need one time for all stream sets.
-        let awaits_deadlines = |set: &StreamSetTime| set.upstream.iter().any(|id| plan.deadline_sets.contains(id));
-        let shares_time = is_table || engine.state.watermarks.sets().iter().any(awaits_deadlines);
-        engine.state.settings.has_clock = has_clock && !shares_time;
         let bytes = (*parcels).as_ref();
         let (mut reader, mut pending, mut clocks) = (Reader::new(bytes), Vec::new(), Vec::new());
+        let mut root_paths = Vec::new();
         while !reader.is_empty() {
             let offset = bytes.len() - reader.remaining();
             let entry = ParcelEntry::read(&mut reader)?;
-            if entry.flags & CLOCK == 0 {
+            if entry.flags & ROOT_PATH != 0 {
+                root_paths.push((entry.document.1, entry.content));
+            } else if entry.flags & CLOCK == 0 {
                 pending.push((entry.document.0, offset));
             } else {
                 clocks.push(entry);
             }
         }
+        root_paths.sort_unstable();
+        let mut goes_back = engine.state.watermarks.find_paths(root_paths.into_iter());
         screen_clocks(plan.population(), &mut engine.state, &mut clocks);
         // Refused documents come first, so that they mark every deadline of the batch.
         for (time, offset) in &mut pending {
@@ -160,19 +160,18 @@ impl Bucket {
         let table_end = last_dated.or(clocks.last()).map(|(clock, ..)| *clock).filter(|_| is_table);
         for (clock, stream, origin) in &clocks {
             let slot = engine.state.watermarks.register_stream(*stream);
-            if *origin != TimeOrigin::Arrival && engine.state.watermarks.expect_dated(slot, *clock) {
-                // The floors may lie above the dated documents.
-                fired.iter_mut().for_each(|fired| fired.epoch = xxh3_64_with_seed(&arrival.to_le_bytes(), fired.epoch));
-            }
+            goes_back |= *origin != TimeOrigin::Arrival && engine.state.watermarks.expect_dated(slot, *clock);
             engine.state.watermarks.record_beginning(slot, *clock, plan.version);
+        }
+        // The floors may then lie above the dated documents.
+        if let Some(fired) = fired.as_mut().filter(|_| goes_back) {
+            fired.epoch = xxh3_64_with_seed(&arrival.to_le_bytes(), fired.epoch);
         }
         engine.state.watermarks.beginnings.retain(plan.cohorts.iter().copied());
         engine.state.seen.newest_since = Some((plan.version, plan.newest_since));
         engine.state.watermarks.refuse_passed_times(plan.population());
-        let (after, shared_limit) = watermarks_after(&engine.state, plan.population(), &clocks, table_end);
-        let shared_limit = shared_limit.filter(|_| !engine.state.settings.has_clock);
-        advances
-            .retain(|(set, clock, _)| !shares_time && after.set(*set).and_then(StreamSetTime::clock) == Some(*clock));
+        let after = watermarks_after(&engine.state, plan.population(), &clocks, table_end);
+        advances.retain(|(set, clock, _)| after.set(*set).and_then(StreamSetTime::clock) == Some(*clock));
         pending.sort_unstable();
         for run in pending.chunk_by_mut(|a, b| a.0 == b.0) {
             run.sort_by_cached_key(|(_, offset)| ParcelEntry::read(&mut Reader::new(&bytes[*offset..])).ok());
@@ -206,15 +205,14 @@ impl Bucket {
             summary,
         };
         if bucket.summary.clock.is_some() && bucket.plan.population().has_deadlines() {
-            bucket.plan_time(fired.as_ref(), shared_limit, advance.or(table_end.map(|end| end + 1)));
+            bucket.plan_time(fired.as_ref(), advance.or(table_end.map(|end| end + 1)));
             bucket.plan_advances(&advances);
         }
         Ok(bucket)
     }
 
-    /// Queues the steps that fire timers. `fired` is the progress of the previous batch. This batch's documents fire
-    /// the timers of all stream sets up to `shared_limit`.
-    fn plan_time(&mut self, fired: Option<&FiringProgress>, shared_limit: Option<i64>, advance: Option<i64>) {
+    /// Queues the steps that fire timers. `fired` is the progress of the previous batch.
+    fn plan_time(&mut self, fired: Option<&FiringProgress>, advance: Option<i64>) {
         let (before, plan) = (&self.engine.state.watermarks, self.plan.clone());
         let voided = fired.filter(|fired| self.void.binary_search(&fired.mark).is_ok());
         // By stream set: from where this batch fires, and where the batch before should have ended.
@@ -241,7 +239,7 @@ impl Bucket {
             };
             let sets = before.sets().iter().map(|set| (set.id, until(set.id))).collect();
             let mark = xxh3_64(&self.arrival.to_le_bytes());
-            self.summary.fired = Some(FiringProgress { sets, shared_limit, rung: i64::MIN, mark, epoch });
+            self.summary.fired = Some(FiringProgress { sets, rung: i64::MIN, mark, epoch });
         }
         let shard = self.shard();
         (shard.alarms.done, shard.alarms.rung, shard.floors) =
@@ -257,23 +255,16 @@ impl Bucket {
             self.engine.state.watermarks.force_targets(|set| done[&set]);
             let keys = voided.map(|voided| self.shard().loaded_by(voided.mark)).unwrap_or_default();
             self.engine.load_keys(plan.population_of(self.is_serial), keys);
-            let shared_limit = voided.and_then(|voided| voided.shared_limit);
-            let ring = ring_for_targets(&self.final_watermarks, |set| done[&set], shared_limit);
-            self.steps = [
-                ring,
-                BucketStep::Fire(FiringScope::Targets { shared_limit }),
-                BucketStep::Resume,
-                BucketStep::Documents,
-            ]
-            .into();
+            let ring = ring_for_targets(&self.final_watermarks, |set| done[&set]);
+            self.steps =
+                [ring, BucketStep::Fire(FiringScope::Targets), BucketStep::Resume, BucketStep::Documents].into();
         }
         self.steps.extend((!self.is_table).then_some(BucketStep::Tentative));
-        let ring = ring_for_targets(&self.final_watermarks, |set| self.final_watermarks.watermark(set), shared_limit);
+        let ring = ring_for_targets(&self.final_watermarks, |set| self.final_watermarks.watermark(set));
         let lagging = self.final_watermarks.lagging();
-        let arrived = lagging
-            .map(|(set, lag)| (set.id, lag.arrived_until.max(shared_limit.unwrap_or(i64::MIN)).saturating_add(1)));
+        let arrived = lagging.map(|(set, lag)| (set.id, lag.arrived_until.saturating_add(1)));
         self.steps.extend([ring, BucketStep::RingByClock(arrived.collect()), BucketStep::SetTargets]);
-        self.steps.push_back(BucketStep::Fire(FiringScope::Targets { shared_limit }));
+        self.steps.push_back(BucketStep::Fire(FiringScope::Targets));
         if let Some(time) = advance {
             let ends = self.final_watermarks.sets().iter().map(|set| (set.id, time)).collect();
             let scope = FiringScope::Advance { time, held: &[], only: None, is_by_clock: !self.is_table };
@@ -290,7 +281,7 @@ impl Bucket {
     fn ring_by_clock(&mut self, times: &[(StreamSetId, i64)]) -> Vec<PartitionKey> {
         let shard = shard_of(&mut self.engine.state.partition);
         let (mut ends, mut keys) = (Vec::new(), Vec::new());
-        for (set, time) in times.iter().filter_map(|(id, time)| Some((self.final_watermarks.set(*id)?, *time))) {
+        for (set, time) in with_upstream(&self.final_watermarks, times.iter().copied()) {
             let (lag, held_at) = (self.final_watermarks.lag(set), self.final_watermarks.held_at(set));
             ends.push((set.id, time.saturating_sub(lag.map_or(0, |lag| lag.length)).min(held_at)));
             if let Some(lag) = lag {
@@ -371,7 +362,7 @@ impl Bucket {
             self.engine.state.watermarks.observe_everywhere(time.min(largest).min(self.arrival - 1));
             self.engine.state.watermarks.choose_targets();
             self.steps.push_front(BucketStep::Expire);
-            self.steps.push_front(BucketStep::Fire(FiringScope::Targets { shared_limit: None }));
+            self.steps.push_front(BucketStep::Fire(FiringScope::Targets));
         }
         let bytes = outcome_bytes(&outcome);
         let late = outcome.refused.extract_if(.., |refused| matches!(refused.reason, Refusal::Late { .. }));
@@ -407,9 +398,9 @@ impl Bucket {
         let State { partition, watermarks, .. } = &mut self.engine.state;
         let end = match scope {
             FiringScope::Advance { time, .. } => Some(time),
-            FiringScope::Targets { shared_limit } => {
+            FiringScope::Targets => {
                 let arrived = watermarks.lagging().map(|(_, lag)| Some(lag.arrived_until));
-                watermarks.moving().map(StreamSetTime::target).chain(arrived).fold(shared_limit, Option::max)
+                watermarks.moving().map(StreamSetTime::target).chain(arrived).max().flatten()
             }
         };
         shard_of(partition).record_outcome(&mut outcome, watermarks, end.unwrap_or(i64::MIN));
@@ -523,12 +514,6 @@ impl Bucket {
                 outcome.refused.extend(late);
             }
         }
-        if reports
-            && arrived.lateness.is_none()
-            && self.engine.state.lags(self.plan.population(), time, entry.sources())
-        {
-            outcome.warnings.push(Warning::Lagging(arrived.id.clone()));
-        }
         outcome.warnings.extend(is_conflict.then_some(Warning::Conflict(arrived.id)));
         self.summary.repetitions += outcome.repetitions * u64::from(reports);
         Ok(outcome)
@@ -586,13 +571,8 @@ impl Bucket {
             next.entry(set.id).and_modify(|due| *due = first_undated(*due).min(due.saturating_add(lag.length)));
         }
         summary.next_deadline = next.values().copied().min();
-        if engine.state.settings.has_clock {
-            let times = after
-                .sets()
-                .iter()
-                .map(|set| (set.id, set.clock(), next.get(&set.id).copied(), after.lateness_of(set)));
-            summary.stream_sets = Some(times.collect());
-        }
+        let times = |set: &StreamSetTime| (set.id, set.clock(), next.get(&set.id).copied(), after.lateness_of(set));
+        summary.stream_sets = after.sets().iter().map(times).collect();
         summary.loaded = shard.loaded.len() as u64;
         if !is_serial {
             summary.hot_keys = shard.hot_keys.finish();
@@ -601,18 +581,17 @@ impl Bucket {
     }
 }
 
-/// Returns the watermarks after a batch with these sorted timestamps of streams, and the time up to which that batch
-/// fires the timers of all stream sets. A table is joined in the order of its timestamps, so its streams share one
-/// time.
+/// Returns the watermarks after a batch with these sorted timestamps of streams. A table is joined in the order of
+/// its timestamps, so its streams share one time.
 fn watermarks_after(
     state: &State,
     population: &Population,
     clocks: &[(i64, Option<&str>, TimeOrigin)],
     table_end: Option<i64>,
-) -> (Watermarks, Option<i64>) {
+) -> Watermarks {
     let mut after = state.watermarks.clone();
     after.measure_windows(population);
-    let Some(latest) = table_end.or(clocks.last().map(|(clock, ..)| *clock)) else { return (after, None) };
+    let Some(latest) = table_end.or(clocks.last().map(|(clock, ..)| *clock)) else { return after };
     for (clock, stream, origin) in clocks.iter().copied().filter(|(clock, ..)| *clock <= latest) {
         let slot = after.register_stream(stream);
         after.observe(slot, clock, origin);
@@ -621,25 +600,26 @@ fn watermarks_after(
         after.observe_everywhere(latest);
     }
     after.end_lags(population, Some(state.settings.hold_timeout_us));
-    let moved = after.choose_targets();
+    after.choose_targets();
     after.commit(|_, _| None);
-    let shared_limit = after.shared_firing_limit(latest, moved);
-    (after, Some(shared_limit))
+    after
 }
 
 /// Returns the step that loads the keys which can be due at the `target` watermarks.
-fn ring_for_targets(
+fn ring_for_targets(watermarks: &Watermarks, target: impl Fn(StreamSetId) -> i64) -> BucketStep {
+    let ends = watermarks.sets().iter().map(|set| (set.id, target(set.id).saturating_add(1)));
+    BucketStep::RingAlarms(with_upstream(watermarks, ends).map(|(set, end)| (set.id, end)).collect())
+}
+
+/// Gives the time of each stream set also to the sets upstream of it, whose earlier deadlines must fire first.
+fn with_upstream(
     watermarks: &Watermarks,
-    target: impl Fn(StreamSetId) -> i64,
-    shared_limit: Option<i64>,
-) -> BucketStep {
-    let end = |set: &StreamSetTime| {
-        let shared = shared_limit
-            .filter(|_| watermarks.lag(set).is_none())
-            .map_or(i64::MIN, |watermark| watermark.min(watermarks.held_at(set)));
-        target(set.id).max(shared).saturating_add(1)
-    };
-    BucketStep::RingAlarms(watermarks.sets().iter().map(|set| (set.id, end(set))).collect())
+    times: impl Iterator<Item = (StreamSetId, i64)>,
+) -> impl Iterator<Item = (&StreamSetTime, i64)> {
+    let known = times.filter_map(|(id, time)| Some((watermarks.set(id)?, time)));
+    known.flat_map(|(set, time)| {
+        set.upstream.iter().filter_map(|id| watermarks.set(*id)).chain([set]).map(move |set| (set, time))
+    })
 }
 
 fn outcome_bytes(outcome: &Outcome) -> usize {

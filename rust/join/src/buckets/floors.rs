@@ -6,7 +6,7 @@
 //! floor.
 //!
 //! A left tuple and its partner must be subject to the same floor, but the watermarks of unrelated streams may be far
-//! apart. So a key has one floor for each *component*: the stream sets that are connected by common streams.
+//! apart. So a key has one floor for each *component*: the stream sets that are connected by common origins.
 
 use super::Map;
 use super::alarms::PartitionKey;
@@ -16,8 +16,8 @@ use super::shard::{DEADLINE_ROLE, Shard, index_key};
 use crate::engine::Engine;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
-use crate::plan::streams::flows::last_stream;
-use crate::plan::streams::stream_sets::{StreamSetId, stream_id};
+use crate::plan::streams::flows::{Origin, last_origin};
+use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::partition::Partition;
 use crate::state::tuples::tuple::Tuple;
 use smallvec::SmallVec;
@@ -26,11 +26,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// A new floor is written only if it saves loading at least this many tuples.
 const MIN_SETTLED_TUPLES: usize = 8;
 
-/// The component of each stream set and stream. A component is named by its smallest stream set id.
+/// The component of each stream set and origin. A component is named by its smallest stream set id.
 #[derive(Debug)]
 pub(super) struct StreamComponents {
     by_set: Map<StreamSetId, StreamSetId>,
-    by_stream: Map<u64, StreamSetId>,
+    by_origin: Map<u64, StreamSetId>,
 }
 
 impl StreamComponents {
@@ -38,22 +38,20 @@ impl StreamComponents {
         let sets = population.stream_sets().sorted();
         let mut readers: Map<u64, Vec<usize>> = Map::default();
         for (position, (_, set)) in sets.iter().enumerate() {
-            set.streams
-                .iter()
-                .for_each(|stream| readers.entry(stream_id(stream.as_deref())).or_default().push(position));
+            set.origins().for_each(|origin| readers.entry(origin.id()).or_default().push(position));
         }
-        let (mut by_set, mut by_stream) = (Map::default(), Map::default());
+        let (mut by_set, mut by_origin) = (Map::default(), Map::default());
         for (first, (component, _)) in sets.iter().enumerate() {
             let mut open = vec![first];
             while let Some((id, set)) = open.pop().map(|position| sets[position]) {
                 by_set.entry(id).or_insert(*component);
-                for stream in set.streams.iter().map(|stream| stream_id(stream.as_deref())) {
-                    by_stream.entry(stream).or_insert(*component);
-                    open.extend(readers.remove(&stream).into_iter().flatten());
+                for origin in set.origins().map(Origin::id) {
+                    by_origin.entry(origin).or_insert(*component);
+                    open.extend(readers.remove(&origin).into_iter().flatten());
                 }
             }
         }
-        StreamComponents { by_set, by_stream }
+        StreamComponents { by_set, by_origin }
     }
 }
 
@@ -102,7 +100,7 @@ impl Shard {
     }
 
     fn component(&self, source: SourceId) -> Option<StreamSetId> {
-        self.plan.components.by_stream.get(&stream_id(last_stream(self.plan.population(), source))).copied()
+        self.plan.components.by_origin.get(&last_origin(self.plan.population(), source)?.id()).copied()
     }
 
     fn is_time_below(&self, source: SourceId, time: i64, floors: &[(StreamSetId, i64)]) -> bool {

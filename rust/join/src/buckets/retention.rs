@@ -9,7 +9,7 @@ use super::plan::PartitionPlan;
 use super::quiet::result_needed_from;
 use super::record::{self, NoteKind};
 use super::timelines::entry_needed_from;
-use crate::plan::streams::flows::last_stream;
+use crate::plan::streams::flows::{Origin, last_origin};
 use crate::plan::streams::stream_sets::{StreamSetId, stream_id};
 use crate::time::watermarks::Watermarks;
 
@@ -26,10 +26,10 @@ pub struct Retention {
     /// The largest watermark, as users see it.
     pub highest: Option<i64>,
     by_set: Map<StreamSetId, i64>,
-    /// For each stream that a join names, by its id: the watermark of its slowest reader.
-    by_stream: Map<u64, i64>,
+    /// For each stream and root path that a join names, by its id: the watermark of its slowest reader.
+    by_origin: Map<u64, i64>,
     /// For each stream that has had a document, by its id: the watermark with which a new join of that stream would
-    /// start.
+    /// start, or that of a slower reader of the root paths in it.
     starts: Map<u64, i64>,
     /// The cutoff for the documents of streams that no join reads.
     unread: i64,
@@ -39,42 +39,44 @@ pub struct Retention {
     rung: Map<StreamSetId, i64>,
 }
 
+fn lower(times: &mut Map<u64, i64>, id: u64, time: i64) {
+    times.entry(id).and_modify(|known| *known = time.min(*known)).or_insert(time);
+}
+
 impl Retention {
     pub fn new(watermarks: &Watermarks, fired: Option<&FiringProgress>) -> Retention {
-        let (mut by_set, mut by_stream, mut lowest) = (Map::default(), Map::default(), None::<i64>);
+        let (mut by_set, mut by_origin, mut lowest) = (Map::default(), Map::default(), None::<i64>);
+        let mut rung = Map::default();
         for set in watermarks.sets() {
             let certain = fired.and_then(|fired| fired.of(set.id)).map_or(i64::MAX, |until| until.certain);
             let from = watermarks.settled(set.id).min(certain);
-            by_set.insert(set.id, from);
-            for stream in watermarks.streams(set) {
-                by_stream
-                    .entry(stream_id(stream))
-                    .and_modify(|slowest: &mut i64| *slowest = from.min(*slowest))
-                    .or_insert(from);
+            let rung_until = fired.and_then(|fired| fired.of(set.id)).map_or(i64::MIN, |until| until.rung);
+            for id in [set.id, set.family] {
+                lower(&mut by_set, id, from);
+                lower(&mut rung, id, rung_until);
             }
+            watermarks.own_origins(set).for_each(|origin| lower(&mut by_origin, origin.id(), from));
             // A stream set that has had no document has no record.
             lowest = lowest.into_iter().chain(set.clock().map(|_| from)).min();
         }
-        let rung_of = |set: StreamSetId| fired.and_then(|fired| fired.of(set)).map_or(i64::MIN, |until| until.rung);
-        let rung = watermarks.sets().iter().map(|set| (set.id, rung_of(set.id))).collect();
         let unread = watermarks.clock().map_or(i64::MIN, |clock| watermarks.minus_lateness(clock));
         let (highest, fired) = (watermarks.highest(), fired.map(|fired| (fired.rung, fired.mark)));
-        let starts: Map<u64, i64> = watermarks
+        let mut starts: Map<u64, i64> = watermarks
             .clocks()
             .map(|(stream, clock)| (stream_id(Some(stream)), watermarks.minus_lateness(clock)))
             .collect();
+        starts.extend(watermarks.start_of_unnamed().map(|start| (stream_id(None), start)));
+        for (stream, path) in watermarks.found_paths() {
+            lower(&mut starts, stream_id(stream), by_origin[&path]);
+        }
         let lowest = lowest.unwrap_or(unread).min(unread);
         let needed_from = starts.values().copied().fold(lowest, i64::min);
-        Retention { needed_from, lowest, highest, by_set, by_stream, starts, unread, fired, rung }
+        Retention { needed_from, lowest, highest, by_set, by_origin, starts, unread, fired, rung }
     }
 
     /// The tentative mark of the latest batch, if that had deadlines.
     pub(super) fn latest_batch(&self) -> Option<u64> {
         self.fired.map(|(_, mark)| mark)
-    }
-
-    fn stream_cutoff(&self, stream: Option<&str>) -> Option<i64> {
-        self.by_stream.get(&stream_id(stream)).copied()
     }
 
     pub(super) fn set_cutoff(&self, set: StreamSetId) -> i64 {
@@ -83,14 +85,13 @@ impl Retention {
 
     /// A seen document is remembered until a duplicate would be late for all present and future joins.
     pub(super) fn seen_cutoff(&self, stream: Option<&str>) -> i64 {
-        let slowest =
-            self.stream_cutoff(stream).into_iter().chain(self.stream_cutoff(None)).min().unwrap_or(self.unread);
-        self.starts.get(&stream_id(stream)).map_or(slowest, |start| slowest.min(*start))
+        let start = self.starts.get(&stream_id(stream)).or_else(|| self.starts.get(&stream_id(None)));
+        let slowest = self.by_origin.get(&stream_id(stream)).copied().unwrap_or(self.unread);
+        start.map_or(slowest, |start| slowest.min(*start))
     }
 
-    /// `stream` is `None` for the blocks that read every stream.
-    pub(super) fn tuple_cutoff(&self, stream: Option<&str>) -> i64 {
-        self.stream_cutoff(stream).unwrap_or(self.lowest)
+    pub(super) fn tuple_cutoff(&self, origin: Option<Origin<'_>>) -> i64 {
+        origin.and_then(|origin| self.by_origin.get(&origin.id())).copied().unwrap_or(self.lowest)
     }
 
     /// Returns the cutoff for a record with these index keys.
@@ -98,7 +99,7 @@ impl Retention {
         match record::kind(record) {
             None => {
                 let source = record::source(plan, record);
-                source.map_or(self.lowest, |source| self.tuple_cutoff(last_stream(plan.population(), source)))
+                source.map_or(self.lowest, |source| self.tuple_cutoff(last_origin(plan.population(), source)))
             }
             Some(NoteKind::Seen) => record::seen_stream(record).map_or(self.lowest, |stream| self.seen_cutoff(stream)),
             Some(NoteKind::Alarm) => match (self.fired, read_alarm(record).1) {

@@ -21,7 +21,7 @@ use crate::state::screening::{StreamSetIds, sets_reading};
 use crate::state::settings::Settings;
 use crate::time::forms::TimeForm;
 use sardonyx_index::bytes::{Read, Reader, Writer};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The document's timestamp is only the time of its arrival.
@@ -38,6 +38,8 @@ pub(super) const REPEATS: u8 = 8;
 pub(super) const CLOCK: u8 = 16;
 /// The document was refused for its size, and has only the roots of its tuples. Any bucket may lack it as a partner.
 pub(super) const REFUSED: u8 = 32;
+/// Not a document: every bucket learns that a root path, which is the entry's `content`, has occurred in a stream.
+pub(super) const ROOT_PATH: u8 = 64;
 
 const MAX_ROUTED_BYTES: usize = 16 << 20;
 
@@ -102,7 +104,7 @@ impl<'p> ParcelEntry<'p> {
     }
 }
 
-/// The smallest or the largest timestamp of one stream among the routed documents.
+/// The smallest or the largest timestamp of one stream among the routed documents, or one of its root paths.
 #[derive(Debug)]
 pub struct StreamClock {
     /// Of the clocks with the same key, buckets need only the one with the largest rank.
@@ -140,11 +142,13 @@ pub fn route<'m>(
     let (mut extremes, mut sources) =
         (BTreeMap::<(Option<&str>, bool, u8, TimeForm, StreamSetIds), (i64, i64)>::new(), Writer::default());
     let (mut total, mut largest) = (0, 0);
+    let mut root_paths = BTreeSet::new();
     for extracted in documents {
         let mut extracted = extracted?;
         refused.extend(check_timestamp(settings, &mut extracted).map(|refusal| (extracted.number, refusal)));
         let ExtractedDocument { number, stream, id, time, is_undated, arrival, digest, witnesses, .. } = extracted;
         let undated = UNDATED * u8::from(is_undated);
+        root_paths.extend(witnesses.root_paths.iter().map(|path| (stream, *path)));
         let form = witnesses.form;
         if !form.is_refused() {
             let sets = sets_reading(plan.population(), sources_of(plan.population(), &witnesses));
@@ -214,7 +218,13 @@ pub fn route<'m>(
             StreamClock { key: key.bytes, rank, entry: entry.bytes }
         })
     });
-    Ok(Routed { parcels: parcels.into_iter().map(|parcel| parcel.bytes).collect(), clocks: clocks.collect(), refused })
+    let found = root_paths.into_iter().map(|(stream, content)| {
+        let mut entry = Writer::default();
+        ParcelEntry { content, ..ParcelEntry::without_content((0, stream, ""), ROOT_PATH) }.write(&mut entry);
+        StreamClock { key: entry.bytes.clone(), rank: 0, entry: entry.bytes }
+    });
+    let clocks = clocks.chain(found).collect();
+    Ok(Routed { parcels: parcels.into_iter().map(|parcel| parcel.bytes).collect(), clocks, refused })
 }
 
 /// Encodes one bare root for each source of a refused document, from which buckets record a possible loss.

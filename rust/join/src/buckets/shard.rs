@@ -24,7 +24,7 @@ use super::{Map, Set, bucket_of};
 use crate::ids::TupleId;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
-use crate::plan::streams::flows::last_stream;
+use crate::plan::streams::flows::{last_origin, last_stream};
 use crate::state::admission::Sighting;
 use crate::state::partition::{FIRST_NEW_SERIAL, Partition};
 use crate::state::settings::Settings;
@@ -455,7 +455,7 @@ impl Shard {
             }
             keys.extend(is_deferred.then(|| self.deferred_keys(&(tuple, &state.values))).into_iter().flatten());
             let until = until.unwrap_or(i64::MIN);
-            if until >= retention.tuple_cutoff(last_stream(self.plan.population(), tuple.source)) && !keys.is_empty() {
+            if until >= retention.tuple_cutoff(last_origin(self.plan.population(), tuple.source)) && !keys.is_empty() {
                 scratch.bytes.clear();
                 record::write_tuple(&mut scratch, &self.plan.names, state, tuple, until);
                 let marks =

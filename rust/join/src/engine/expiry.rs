@@ -136,7 +136,7 @@ impl Engine {
 
     /// Frees the tuples of a late document of the stream `slot` that have done their work, since no watermark moves.
     pub(super) fn expire_late_tuples(&mut self, population: &Population, slot: StreamSlot) {
-        for slot in [slot, self.state.watermarks.slot(None)] {
+        for slot in self.state.watermarks.slots_with_paths(slot) {
             self.expire_tuples(population, slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MIN));
         }
     }

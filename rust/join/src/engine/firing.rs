@@ -23,17 +23,14 @@ use crate::time::watermarks::StreamSetTime;
 #[derive(Clone, Copy, Debug)]
 pub enum FiringScope<'a> {
     /// The watermarks are about to move to their targets.
-    Targets {
-        /// For a runner without a clock: the time up to which the timers of all stream sets fire, as in an advance.
-        shared_limit: Option<i64>,
-    },
+    Targets,
     /// An advance, which moves no watermark.
     Advance {
         /// Timers that are due before this time fire.
         time: i64,
         /// Streams that may lack documents. Stream sets that read them, or streams derived from them, do not fire.
         held: &'a [String],
-        /// Restricts the advance to these stream sets, which are sorted.
+        /// Restricts the advance to these stream sets or families, which are sorted.
         only: Option<&'a [StreamSetId]>,
         /// Whether the time comes from a runner's clock. Dated documents that lag are then given their lag.
         is_by_clock: bool,
@@ -190,14 +187,14 @@ impl Engine {
         let first = self.state.timers.first()?;
         let furthest = match scope {
             FiringScope::Advance { time, .. } => time,
-            FiringScope::Targets { shared_limit } => {
+            FiringScope::Targets => {
                 // Only a stream set that has a timer before its target counts: there may be many whose time is far
                 // behind.
                 let targets = self.state.watermarks.moving().filter_map(|set| {
-                    let target = set.target().filter(|target| first.due <= *target)?;
+                    let target = set.target().max(self.needed_downstream(set)).filter(|target| first.due <= *target)?;
                     self.state.timers.first_of(set.id).filter(|timer| timer.due <= target).map(|_| target)
                 });
-                targets.chain(shared_limit).max()?
+                targets.max()?
             }
         };
         let mut best: Option<(DueTimer, u32)> = None;
@@ -219,16 +216,24 @@ impl Engine {
     /// lags apply. The flag says whether that limit is a time of arrival, rather than a time that the caller has stated.
     fn limit_in_scope(&self, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<(FiringLimit, bool)> {
         match scope {
-            FiringScope::Targets { shared_limit } => {
-                let arrived = set.target().and(self.state.watermarks.lag(set)).map(|lag| lag.arrived_until);
-                Some((FiringLimit::Watermark(shared_limit.max(arrived)?), true))
+            FiringScope::Targets => {
+                let lag = set.target().and(self.state.watermarks.lag(set))?;
+                Some((FiringLimit::Watermark(lag.arrived_until), true))
             }
             FiringScope::Advance { time, held, only, is_by_clock } => {
                 let is_held = held.iter().any(|stream| self.state.watermarks.reaches(Some(stream), set));
-                let is_chosen = only.is_none_or(|only| only.binary_search(&set.id).is_ok());
+                let is_chosen =
+                    only.is_none_or(|only| [set.id, set.family].iter().any(|id| only.binary_search(id).is_ok()));
                 (is_chosen && !is_held).then_some((FiringLimit::Advance(time), is_by_clock))
             }
         }
+    }
+
+    /// In a bucket, the time up to which the readers of a stream set's results need them. An open timer cannot hold the
+    /// watermark of those readers, since the buckets would not agree on it.
+    #[inline]
+    fn needed_downstream(&self, set: &StreamSetTime) -> Option<i64> {
+        self.state.partition.as_ref().and_then(|_| self.state.watermarks.target_downstream(set))
     }
 
     /// Returns the timers of undated documents that may fire in a stream set that lags.
@@ -245,12 +250,14 @@ impl Engine {
     /// Checks whether the first timer of a stream set may fire.
     fn due_in_scope(&self, timer: Timer, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<DueTimer> {
         let watermarks = &self.state.watermarks;
-        let target = set.target().filter(|_| matches!(scope, FiringScope::Targets { .. }));
+        let target = set.target().filter(|_| matches!(scope, FiringScope::Targets));
+        let needed = target.and_then(|_| self.needed_downstream(set)).map(FiringLimit::Watermark);
         let (until, is_final) = match target.map(FiringLimit::Watermark).filter(|until| until.fires(timer)) {
             Some(until) => {
                 let settled = until.at(watermarks.settled_at(set, until.time()).min(until.time()));
                 if settled.fires(timer) { (settled, true) } else { (until, false) }
             }
+            None if needed.is_some_and(|needed| needed.fires(timer)) => (needed?, false),
             None => {
                 let (limit, is_arrival) = self.limit_in_scope(set, scope)?;
                 let lag = watermarks.lag(set).filter(|_| is_arrival).map_or(0, |lag| lag.length);

@@ -58,8 +58,6 @@ impl Refusal {
 pub enum Warning {
     /// The document with this id has the stream, id and timestamp of an earlier document, but other content.
     Conflict(Arc<str>),
-    /// The document with this id is in time, but other streams are further ahead, and the runner has no clock.
-    Lagging(Arc<str>),
     /// Equal timestamps have prevented a pair of the subscription with this id, or decided a step of its chain.
     Tie(Arc<str>),
     /// The subscription with this id has skipped a pair only because two different documents have one stream and id.

@@ -14,6 +14,7 @@ use crate::ids::TupleId;
 use crate::plan::conditions::Form;
 use crate::plan::parts::{EdgeId, Source, SourceId};
 use crate::plan::population::Population;
+use crate::plan::streams::flows::Origin;
 use sardonyx_index::cache_lines::{prefetch, prefetch_text};
 use std::hint::black_box;
 
@@ -69,11 +70,11 @@ pub(super) fn prefetch_documents(population: &Population, engine: &Engine, docum
     }
 }
 
-/// Loads the tuples that the documents will expire, from the queues for the last document's stream and for all streams.
+/// Loads the tuples that the documents will expire, from the queues for the last document's stream and root paths.
 fn prefetch_expiring(engine: &Engine, documents: &[ExtractedDocument<'_>]) {
     let (Some(last), state) = (documents.last(), &engine.state) else { return };
     let watermark = state.watermarks.minus_lateness(last.time);
-    let slots = last.stream.map(Some).into_iter().chain([None]).map(|stream| state.watermarks.slot(stream));
+    let slots = state.watermarks.slots_with_paths(state.watermarks.slot(last.stream.map(Origin::Stream)));
     let entries =
         slots.filter_map(|slot| state.expiry.queues.get(slot)).flat_map(|queue| queue.near_front(documents.len()));
     prefetch_tuples(engine, &stage(entries.filter(|(until, ..)| *until < watermark).map(|(_, id, _)| *id)));

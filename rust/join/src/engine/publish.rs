@@ -63,6 +63,9 @@ pub(crate) fn publish(
     if let Some(arrival) = batch.iter().map(|document| document.arrival).max() {
         engine.state.watermarks.clamp_to_present(arrival, engine.state.settings.ahead_us);
     }
+    engine.state.watermarks.find_paths(
+        batch.iter().flat_map(|document| document.witnesses.root_paths.iter().map(|path| (document.stream, *path))),
+    );
     let batch = screen(population, &mut engine.state, batch, outcome);
     // Sorting makes the answer independent of the order within the batch.
     batch.sort_by(|a, b| (a.time, a.stream, a.id).cmp(&(b.time, b.stream, b.id)));
@@ -97,17 +100,14 @@ pub(crate) fn publish(
                 engine.state.watermarks.end_lags(population, None);
             }
             engine.state.watermarks.end_holds();
-            let moved = engine.state.watermarks.choose_targets();
-            move_time(population, engine, moved, (i64::MIN, number, now), output, outcome);
+            engine.state.watermarks.choose_targets();
+            move_time(population, engine, (number, now), output, outcome);
         }
         // With frontiers, absences wait for their replies even after a hold has ended.
         if !engine.absences.waiting.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
             engine.state.record_ended_hold(population, clock);
         }
         let lateness = engine.state.lateness(population, slot, time, sources_of(population, &document.witnesses));
-        if lateness.is_none() && engine.state.lags(population, time, sources_of(population, &document.witnesses)) {
-            outcome.warnings.push(Warning::Lagging(id.into()));
-        }
         let Witnesses { tuples, unsearched, doubts, cost, form, .. } = std::mem::take(&mut document.witnesses);
         engine.state.add_work(cost);
         let (stream, id) = (stream.map(|name| engine.state.watermarks.shared_name(slot, name)), id.into());
@@ -136,29 +136,26 @@ pub(crate) fn publish(
         }
         // Time passes as far as that makes no other document of the batch late, so that the state is freed early.
         if next.is_some_and(|next| clock < next) {
-            let moved = engine.state.watermarks.choose_targets_within_batch(slot, clock);
-            move_time(population, engine, moved, (clock, number, now), output, outcome);
+            engine.state.watermarks.choose_targets_within_batch(slot, clock);
+            move_time(population, engine, (number, now), output, outcome);
         }
     }
-    if let Some(latest) = latest {
-        let moved = engine.state.watermarks.choose_targets();
-        move_time(population, engine, moved, latest, output, outcome);
+    if let Some((_, number, now)) = latest {
+        engine.state.watermarks.choose_targets();
+        move_time(population, engine, (number, now), output, outcome);
     }
 }
 
-/// Fires the timers before the targets of the watermarks, and then moves the watermarks. `moved` is the largest target,
-/// and the triple describes the document that causes the move.
+/// Fires the timers before the targets of the watermarks, and then moves the watermarks. The pair describes the
+/// document that causes the move.
 fn move_time(
     population: &Population,
     engine: &mut Engine,
-    moved: Option<i64>,
-    (clock, number, now): (i64, u32, i64),
+    (number, now): (u32, i64),
     output: OutputOptions,
     outcome: &mut Outcome,
 ) {
-    let shared_limit =
-        (!engine.state.settings.has_clock).then(|| engine.state.watermarks.shared_firing_limit(clock, moved));
-    let run = TimerRun { scope: FiringScope::Targets { shared_limit }, number, now, limit: usize::MAX, output };
+    let run = TimerRun { scope: FiringScope::Targets, number, now, limit: usize::MAX, output };
     fire_timers_into(population, engine, &run, outcome);
     engine.move_watermarks(population);
 }

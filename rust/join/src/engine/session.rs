@@ -211,6 +211,9 @@ pub struct StreamSetStatus {
     /// Whether its documents have stated dates, and no time of day.
     pub has_only_dates: bool,
     pub lateness: i64,
+    /// The streams in which its root paths have occurred. `None` stands for the documents without a stream.
+    pub found_streams: Vec<Option<String>>,
+    pub family: StreamSetId,
 }
 
 impl Session {
@@ -397,11 +400,6 @@ impl Session {
         engine.state.watermarks.report_progress(progress)
     }
 
-    /// Says whether the runner advances each stream set by itself; see [`Settings::has_clock`].
-    pub fn use_clock(&self, has_clock: bool) {
-        self.lock().state.settings.has_clock = has_clock;
-    }
-
     /// Returns the `ids` of subscriptions whose published results can suppress a notification of another join.
     pub fn suppressing_publishers(&self, joins: &Joins, mut ids: Vec<String>) -> Vec<String> {
         let (mut engine, population) = (self.lock(), joins.snapshot());
@@ -426,6 +424,8 @@ impl Session {
             has_absences: population.stream_sets().has_absences(set.id),
             has_only_dates: watermarks.forms.has_only_dates(set.id),
             lateness: watermarks.lateness_of(set),
+            found_streams: watermarks.found_streams(set).map(|stream| stream.map(str::to_owned)).collect(),
+            family: set.family,
         });
         all.collect()
     }

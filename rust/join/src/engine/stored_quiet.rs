@@ -100,8 +100,9 @@ impl Engine {
         let Some(partition) = self.state.partition.as_mut().filter(|partition| !partition.is_table()) else { return };
         let (bursts, entries) = partition.stored_results(key);
         for bytes in bursts {
-            let burst =
-                self.without_fired(Burst::read(&mut Reader::new(&bytes)).expect("a record of a verified segment"));
+            let mut burst = Burst::read(&mut Reader::new(&bytes)).expect("a record of a verified segment");
+            burst.owner.update_stream_set(population);
+            let burst = self.without_fired(burst);
             if burst.owner.is_registered_in(population) {
                 self.load_timeline_of(population, &burst);
                 self.quiet.merge(burst, &mut self.state.timers);

@@ -32,7 +32,6 @@ pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documen
         lateness_us: i64::MAX,
         hold_timeout_us: 0,
         grace_us: 0,
-        has_clock: false,
         ahead_us: 0,
         ahead_us_by_stream: BTreeMap::new(),
         zones_digest: 0,

@@ -20,6 +20,7 @@ use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
+use crate::plan::streams::root_paths::RootPathList;
 use crate::plan::variants::VariantId;
 use crate::plan::variants::index::filter_name;
 use crate::plan::variants::optional::test_bit;
@@ -64,10 +65,11 @@ pub(super) fn search<'d>(
     schedule: impl FnOnce(&mut DocumentSearch<'_>),
 ) -> Witnesses<'d> {
     let limit = *filter_budget;
-    let suspects = list_targets(population, worker, published, filter_budget);
+    let mut root_paths = RootPathList::new();
+    let suspects = list_targets(population, worker, published, &mut root_paths, filter_budget);
     let Scratch { symbols, buffers, measures, .. } = &mut *worker.scratch;
     if buffers.targets.is_empty() && suspects.is_empty() {
-        return Witnesses::default();
+        return Witnesses { root_paths, ..Witnesses::default() };
     }
     let document = published.document;
     let (path_cache, read_nodes, roots, verbatim_cache) = Default::default();
@@ -94,6 +96,7 @@ pub(super) fn search<'d>(
     };
     schedule(&mut search);
     let mut witnesses = search.witnesses(document);
+    witnesses.root_paths = root_paths;
     witnesses.remarks.unfindable_names = std::mem::take(&mut search.unfindable_names);
     search.buffers.clear();
     *filter_budget = filter_budget.saturating_sub(limit - search.tests.remaining);
@@ -105,12 +108,12 @@ pub(super) fn search<'d>(
 }
 
 /// Lists the pattern nodes that may occur in the document, and their ancestors. If there are any, looks up the symbols
-/// of the document. Returns the pattern nodes whose doubt filters match.
+/// of the document. Adds the `root_paths` that may occur, and returns the pattern nodes whose doubt filters match.
 fn list_targets(
     population: &Population,
     worker: &mut Worker,
     published: PublishedDocument<'_>,
-
+    root_paths: &mut RootPathList,
     filter_budget: &mut u64,
 ) -> BTreeSet<PatternNodeId> {
     let parts = population.parts();
@@ -125,6 +128,11 @@ fn list_targets(
     };
     matches.iter().for_each(|(segment, number)| ids.push((id_of(segment as usize, number), true)));
     ids.extend(undecided);
+    ids.retain(|(filter, _)| {
+        let root_path = population.root_paths.of_filter(*filter);
+        root_paths.extend(root_path);
+        root_path.is_none()
+    });
     if ids.is_empty() {
         return suspects;
     }

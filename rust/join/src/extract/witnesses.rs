@@ -13,6 +13,7 @@ use crate::plan::patterns::bounds::{Dimension, Measures};
 use crate::plan::patterns::measures::Measure;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::RootText;
+use crate::plan::streams::root_paths::RootPathList;
 use crate::time::forms::TimeForm;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -145,6 +146,8 @@ pub struct Witnesses<'d> {
     pub(crate) unsearched: Vec<PatternNodeId>,
     /// Possible replies that errors have hidden, grouped by block.
     pub(crate) doubts: Vec<Doubt>,
+    /// The root paths that occur in the document, even if it meets the conditions of no block.
+    pub(crate) root_paths: RootPathList,
     /// The budget units that extraction has spent, for the statistics.
     pub(crate) cost: u64,
     pub(crate) remarks: Remarks,
@@ -166,6 +169,7 @@ impl Witnesses<'_> {
             tuples: self.tuples.into_iter().map(Witness::into_owned).collect(),
             unsearched: self.unsearched,
             doubts: self.doubts,
+            root_paths: self.root_paths,
             cost: self.cost,
             remarks: self.remarks,
             form: self.form,

@@ -11,6 +11,7 @@ use super::pairs::step_groups::{StepGroupId, StepNumber};
 use super::patterns::paths::PathId;
 use super::query::AncestorBounds;
 use super::registration::readers::BoundedReaders;
+use super::streams::root_paths::RootPath;
 use super::streams::stream_sets::StreamSetId;
 use super::totals::groupings::Groupings;
 use super::variants::Variants;
@@ -48,6 +49,8 @@ pub enum SourceKind {
 #[derive(Clone, Debug)]
 pub struct Source {
     pub kind: SourceKind,
+    /// Set for the source of a block that names no stream.
+    pub(crate) root_path: Option<RootPath>,
     /// The root comes first.
     pub(crate) pattern_nodes: IdList,
     slot_count: u32,
@@ -308,6 +311,7 @@ impl Parts {
         }
         let id = self.sources.insert(Source {
             kind: kind.clone(),
+            root_path: None,
             pattern_nodes: IdList::new(),
             slot_count: 0,
             free_slots: Vec::new(),

@@ -17,6 +17,7 @@ use super::registration::change_log::{ChangeLog, LogPosition, QueryChange};
 use super::registration::late_readers::LateReaders;
 use super::scratch::Scratch;
 use super::streams::flows::last_stream;
+use super::streams::root_paths::RootPaths;
 use super::streams::stream_sets::StreamSets;
 use super::subscription::Subscription;
 use crate::collections::persistent::{SharedMap, SharedSlab};
@@ -88,18 +89,20 @@ pub struct Population {
     /// The graph of streams, for detecting cycles.
     pub(super) targets: SharedMap<Arc<str>, PublishedStreams>,
     pub(super) stream_sets: StreamSets,
+    pub(crate) root_paths: RootPaths,
     pub(super) version: u64,
     /// Whether edits have begun that `finish_edits` has not completed yet.
     pub(super) is_changing: bool,
     /// How many subscriptions this version has added or removed.
     pub(super) edit_count: usize,
     pub(super) changes: ChangeLog,
-    /// An index with one XPath filter for each searched pattern node. All clones of the population edit the same index.
+    /// An index with one XPath filter for each searched pattern node and each root path. All clones of the population
+    /// edit the same index.
     pub(super) filters: Arc<sardonyx_index::Population>,
     pub(super) filter_snapshot: FilterSnapshot,
-    /// The pattern nodes that `finish_edits` must add filters for.
+    /// The pattern nodes and root paths that `finish_edits` must add filters for.
     pub(super) missing_filters: Vec<PatternNodeId>,
-    /// The pattern nodes whose filters `finish_edits` must remove.
+    /// The pattern nodes and root paths whose filters `finish_edits` must remove.
     pub(super) stale_filters: Vec<PatternNodeId>,
     /// The pattern nodes that have lost a query with one of their loosest bounds.
     pub(super) nodes_to_tighten: Vec<PatternNodeId>,
@@ -157,6 +160,7 @@ impl Population {
             ids: SharedMap::default(),
             targets: SharedMap::default(),
             stream_sets: StreamSets::default(),
+            root_paths: RootPaths::default(),
             version: 0,
             is_changing: false,
             edit_count: 0,

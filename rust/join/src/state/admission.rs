@@ -200,19 +200,6 @@ impl State {
         (!late.sets.is_empty()).then_some(late)
     }
 
-    /// Whether to warn that other streams are so far ahead that they may fire this document's deadlines before its
-    /// partners arrive.
-    #[inline]
-    pub(crate) fn lags(&self, population: &Population, time: i64, mut sources: impl Iterator<Item = SourceId>) -> bool {
-        !self.settings.has_clock
-            && population.has_deadlines()
-            && self.watermarks.has_passed(time)
-            && sources.any(|id| {
-                population.parts().sources.get(id).is_some_and(|source| source.has_deadlines())
-                    || population.late_readers.contains_key(&id)
-            })
-    }
-
     /// Whether a document of a tuple was late for a stream set. The joins of that stream set ignore the tuple.
     #[inline]
     pub(crate) fn is_late_for(&self, tuple: &Tuple, set: StreamSetId) -> bool {

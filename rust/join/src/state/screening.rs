@@ -25,7 +25,7 @@ impl State {
     /// The second pass over a batch, for a document with witnesses for `sets`.
     ///
     /// Without any, the time decides no pair. But it would move the watermarks, so it is judged by all stream sets that
-    /// its stream reaches. Such a document is dropped without a dead letter.
+    /// follow its stream. Such a document is dropped without a dead letter.
     pub(crate) fn admit_time(
         &mut self,
         sets: &[StreamSetId],
@@ -37,7 +37,7 @@ impl State {
         if !sets.is_empty() {
             return watermarks.forms.admit(sets, form, time);
         }
-        let reached = watermarks.sets().iter().filter(|set| watermarks.reaches(stream, set));
-        watermarks.forms.ambiguity(&reached.map(|set| set.id).collect::<StreamSetIds>(), form)
+        let slot = watermarks.register_stream(stream);
+        watermarks.forms.ambiguity(&watermarks.followers(slot).collect::<StreamSetIds>(), form)
     }
 }

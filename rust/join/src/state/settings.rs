@@ -10,9 +10,6 @@ pub struct Settings {
     pub hold_timeout_us: i64,
     /// An absence is uncertain if a document at most this long before its request would otherwise be a reply.
     pub grace_us: i64,
-    /// Whether the runner advances the time of each stream set while no document comes. Otherwise a document fires the
-    /// timers of all stream sets.
-    pub has_clock: bool,
     /// How far a timestamp may lie ahead of its document's arrival.
     pub ahead_us: i64,
     /// Overrides `ahead_us` for single streams.

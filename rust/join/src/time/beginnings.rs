@@ -6,7 +6,7 @@
 //! The beginning depends only on the join's stream set and on the population version of its registration.
 
 use crate::plan::population::Population;
-use crate::plan::streams::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
 use crate::plan::subscription::Subscription;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -73,8 +73,11 @@ impl Beginnings {
         }
     }
 
-    pub(super) fn read(reader: &mut Reader<'_>) -> Read<Beginnings> {
+    pub(super) fn read(reader: &mut Reader<'_>, stream_sets: &StreamSets) -> Read<Beginnings> {
         let entries = reader.list(|reader| Ok(((reader.read_u64()?, reader.read_u64()?), reader.read_i64()?)))?;
-        Ok(Beginnings { earliest: entries.into_iter().collect(), pruned_len: 0 })
+        let of_members = entries.into_iter().flat_map(|((id, version), time)| {
+            stream_sets.named_by(id).into_iter().map(move |set| ((set, version), time))
+        });
+        Ok(Beginnings { earliest: of_members.collect(), pruned_len: 0 })
     }
 }

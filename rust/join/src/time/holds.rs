@@ -64,13 +64,6 @@ impl Watermarks {
         self.progress.iter().filter(|input| input.holds).map(|input| input.time).fold(i64::MAX, i64::min)
     }
 
-    /// For a runner without a clock: whether documents of any stream have fired the timers of all stream sets past
-    /// `time`.
-    pub(crate) fn has_passed(&self, time: i64) -> bool {
-        self.min_hold() == i64::MAX
-            && time < self.minus_lateness(self.streams[ALL_STREAMS].clocks.dated.min(self.former_hold))
-    }
-
     /// Lets no input hold a watermark until the next report.
     pub(crate) fn end_holds(&mut self) {
         let progress = self.progress.iter().map(|input| Progress { holds: false, ..input.clone() }).collect();

@@ -2,7 +2,7 @@
 //!
 //! Such a stream set *lags* while its dated documents hold the watermark behind the undated ones.
 
-use super::watermarks::{ALL_STREAMS, StreamSetTime, StreamSlot, Watermarks};
+use super::watermarks::{StreamSetTime, StreamSlot, Watermarks};
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -38,7 +38,7 @@ impl Watermarks {
     pub(crate) fn expect_dated(&mut self, slot: StreamSlot, clock: i64) -> bool {
         let watermark = self.minus_lateness(clock);
         let mut goes_back = false;
-        for position in self.streams[slot].followers.iter().chain(&self.streams[ALL_STREAMS].followers) {
+        for position in &self.streams[slot].followers {
             goes_back |= self.sets[*position as usize].position.follow_dated(watermark);
         }
         if goes_back {

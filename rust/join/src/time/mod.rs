@@ -19,17 +19,17 @@
 //!   shipment that were delayed together give no false absence.
 //! - A total notifies only after time has passed the crossing, so the order of documents with equal timestamps does not
 //!   matter.
-//! - Where a runner has a clock, other streams fire no deadline, since their timestamps say nothing of a join's own
-//!   streams.
+//! - Other streams fire no deadline, since their timestamps say nothing of a join's own streams.
+//! - A join without a stream waits for all inputs, because its first reply may lie in the backlog of any of them.
 //! - A document counts as late if it has nodes for a block's shared pattern. An exact test would have to visit every
 //!   query of that pattern.
 //! - A derived document of a dated stream is late if an ended hold has delayed it. With a later timestamp, it would
 //!   give false pairs that look certain.
-//! - If the deadlines of one stream set feed another, the buckets on the executors share one time. Otherwise an open
-//!   deadline would have to hold the watermark of its readers, on which the buckets could not agree.
+//! - If the deadlines of one stream set feed another, the buckets on the executors fire them by the reader's watermark
+//!   too. Otherwise an open deadline would have to hold that watermark, on which the buckets could not agree.
 //! - A plain window keeps the paper's rule that a partner is strictly later, so existing queries keep their answers.
 //! - A Spark stream does not apply `hold_timeout`, because a failing input stops the whole query. If the backlog of an
-//!   input is unknown, stream sets have no clocks of their own, since an idle one may have documents in that backlog.
+//!   input is unknown, idle time passes only in empty batches, since an idle stream may have documents in that backlog.
 //! - A full bucket on Spark's executors ends no hold, since the buckets must agree on the watermarks.
 //! - The service reports progress in event time, because the wall-clock time of the last poll would not hold a stream
 //!   whose timestamps are old.
@@ -73,6 +73,7 @@ pub(crate) mod beginnings;
 pub(crate) mod clocks;
 pub(crate) mod event_times;
 pub mod forms;
+mod found_paths;
 pub(crate) mod frontiers;
 pub mod holds;
 pub(crate) mod mixed;

@@ -2,7 +2,8 @@
 //!
 //! The *clock* of a stream or stream set is its largest timestamp so far. A stream set's watermark is its clock, capped
 //! by the progress of the inputs that hold it (`holds.rs`), minus `lateness`. The clock of a set also follows the
-//! streams from which its streams are derived. `position.rs` and `mixed.rs` have the rules for undated documents.
+//! streams from which its streams are derived. `position.rs` and `mixed.rs` have the rules for undated documents,
+//! and `found_paths.rs` those for joins without a stream.
 //!
 //! Time moves in three steps. `observe` records the timestamps of documents, and `choose_targets` gives each stream set
 //! a *target*. After the engine has fired the timers before the targets, `commit` moves the watermarks.
@@ -13,43 +14,60 @@ use super::forms::SeenForms;
 use super::holds::Progress;
 use super::mixed::Reach;
 use super::position::Position;
-use crate::plan::streams::flows::StreamSelector;
+use crate::plan::streams::flows::{Origin, StreamSelector};
+use crate::plan::streams::root_paths::RootPath;
 use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::bytes::{self, Reader, Writer};
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The index of a stream, which stays the same for the life of the [`Watermarks`].
+/// The index of a stream or of a root path, which stays the same for the life of the [`Watermarks`].
 pub(crate) type StreamSlot = usize;
 
-/// The slot of the blocks that read every stream.
+/// The slot with the clocks of all documents. Its followers are the stream sets that may come to read any stream.
 pub(super) const ALL_STREAMS: StreamSlot = 0;
 /// The slot of the documents without a stream, and of the streams beyond [`MAX_STREAMS`].
-const OTHER_STREAMS: StreamSlot = 1;
+pub(super) const OTHER_STREAMS: StreamSlot = 1;
 /// Beyond this number, only the streams that joins name get their own clock.
 const MAX_STREAMS: usize = 10_000;
 
 #[derive(Clone, Debug)]
 pub(super) struct StreamTime {
-    name: StreamSelector,
+    pub(super) name: StreamSelector,
+    /// Set in the slot of a root path.
+    pub(super) root_path: Option<RootPath>,
     pub(super) clocks: Clocks,
     /// The positions of the stream sets that name this stream.
-    readers: SmallVec<[u32; 2]>,
-    /// The positions of the stream sets that name this stream or a stream derived from it.
+    pub(super) readers: SmallVec<[u32; 2]>,
+    /// The positions of the stream sets whose clocks follow this stream, sorted.
     pub(super) followers: SmallVec<[u32; 2]>,
+    /// The root paths that have occurred in this stream, sorted.
+    pub(super) found_paths: SmallVec<[StreamSlot; 2]>,
+    /// The streams in which this root path has occurred.
+    pub(super) found_in: Vec<StreamSlot>,
     /// The smallest and the largest watermark of the readers, and their smallest settled time.
-    slowest: i64,
-    fastest: i64,
-    settled: i64,
+    pub(super) slowest: i64,
+    pub(super) fastest: i64,
+    pub(super) settled: i64,
 }
 
-impl StreamTime {
-    fn new(name: StreamSelector) -> StreamTime {
-        let (clocks, readers, followers) = Default::default();
-        StreamTime { name, clocks, readers, followers, slowest: NEVER, fastest: NEVER, settled: NEVER }
+impl Default for StreamTime {
+    fn default() -> StreamTime {
+        StreamTime {
+            name: None,
+            root_path: None,
+            clocks: Clocks::default(),
+            readers: SmallVec::new(),
+            followers: SmallVec::new(),
+            found_paths: SmallVec::new(),
+            found_in: Vec::new(),
+            slowest: i64::MAX,
+            fastest: NEVER,
+            settled: NEVER,
+        }
     }
 }
 
@@ -57,11 +75,15 @@ impl StreamTime {
 #[derive(Clone, Debug)]
 pub(crate) struct StreamSetTime {
     pub(crate) id: StreamSetId,
-    streams: SmallVec<[StreamSlot; 2]>,
-    /// `streams` and the streams from which they are derived, sorted.
+    pub(crate) family: StreamSetId,
+    /// The named streams and the root paths.
+    pub(super) streams: SmallVec<[StreamSlot; 2]>,
+    /// `streams` and the streams from which they are derived, sorted. A root path adds [`ALL_STREAMS`].
     pub(super) origins: Vec<StreamSlot>,
     /// The stream sets whose results can reach this set.
     pub(crate) upstream: Vec<StreamSetId>,
+    /// The positions of the stream sets that its results can reach.
+    downstream: Vec<u32>,
     /// The length of the longest sequence of publishers that leads here. At equal due times, the lower rank fires
     /// first.
     pub(crate) rank: u32,
@@ -100,6 +122,7 @@ pub struct Watermarks {
     pub(super) lateness: i64,
     pub(super) streams: Vec<StreamTime>,
     pub(super) slots: HashMap<Arc<str>, StreamSlot, FixedState>,
+    pub(super) path_slots: HashMap<RootPath, StreamSlot, FixedState>,
     pub(super) sets: Vec<StreamSetTime>,
     pub(super) positions: HashMap<StreamSetId, u32, FixedState>,
     /// The fingerprint of the [`StreamSets`] at the last `sync_with`.
@@ -129,11 +152,12 @@ pub struct Watermarks {
 impl Watermarks {
     pub(crate) fn new(lateness: i64) -> Watermarks {
         let (slots, sets, positions, progress, pending, moving, restored) = Default::default();
-        let (streams, fingerprint) = (vec![StreamTime::new(None); 2], 0);
+        let (streams, fingerprint) = (vec![StreamTime::default(); 2], 0);
         Watermarks {
             lateness,
             streams,
             slots,
+            path_slots: HashMap::default(),
             sets,
             positions,
             fingerprint,
@@ -222,12 +246,25 @@ impl Watermarks {
 
     /// The names of the streams that a stream set's documents may come from; `None` stands for every stream.
     pub(crate) fn origin_streams<'w>(&'w self, set: &'w StreamSetTime) -> impl Iterator<Item = Option<&'w str>> {
-        set.origins.iter().map(|slot| self.streams[*slot].name.as_deref())
+        let streams = set.origins.iter().map(|slot| &self.streams[*slot]);
+        streams.filter(|stream| stream.root_path.is_none()).map(|stream| stream.name.as_deref())
     }
 
-    /// The streams that a stream set names; `None` stands for every stream.
-    pub(crate) fn streams<'w>(&'w self, set: &'w StreamSetTime) -> impl Iterator<Item = Option<&'w str>> {
-        set.streams.iter().map(|slot| self.streams[*slot].name.as_deref())
+    /// The streams and the root paths that a stream set names.
+    pub(crate) fn own_origins<'w>(&'w self, set: &'w StreamSetTime) -> impl Iterator<Item = Origin<'w>> {
+        let streams = set.streams.iter().map(|slot| &self.streams[*slot]);
+        streams.filter_map(|stream| stream.name.as_deref().map(Origin::Stream).or(stream.root_path.map(Origin::Path)))
+    }
+
+    /// The stream sets whose time the documents of a stream move.
+    pub(crate) fn followers(&self, slot: StreamSlot) -> impl Iterator<Item = StreamSetId> {
+        self.streams[slot].followers.iter().map(|position| self.sets[*position as usize].id)
+    }
+
+    /// The largest target of the stream sets that get the results of this one.
+    #[inline]
+    pub(crate) fn target_downstream(&self, set: &StreamSetTime) -> Option<i64> {
+        set.downstream.iter().filter_map(|position| self.sets[*position as usize].target).max()
     }
 
     /// Whether the documents of a stream (`None`: of any stream) may reach a stream set.
@@ -253,15 +290,19 @@ impl Watermarks {
         self.streams[slot].name.clone().unwrap_or_else(|| name.into())
     }
 
-    /// The slot of the stream that a block reads (`None`: every stream).
+    /// The slot with which the tuples of a block expire.
     #[inline]
-    pub(crate) fn slot(&self, read: Option<&str>) -> StreamSlot {
-        read.map_or(ALL_STREAMS, |name| self.slots.get(name).copied().unwrap_or(OTHER_STREAMS))
+    pub(crate) fn slot(&self, origin: Option<Origin<'_>>) -> StreamSlot {
+        let known = origin.and_then(|origin| match origin {
+            Origin::Stream(name) => self.slots.get(name),
+            Origin::Path(path) => self.path_slots.get(&path),
+        });
+        known.copied().unwrap_or(OTHER_STREAMS)
     }
 
-    fn add_stream(&mut self, name: Arc<str>) -> StreamSlot {
+    pub(super) fn add_stream(&mut self, name: Arc<str>) -> StreamSlot {
         *self.slots.entry(name).or_insert_with_key(|name| {
-            self.streams.push(StreamTime::new(Some(name.clone())));
+            self.streams.push(StreamTime { name: Some(name.clone()), ..StreamTime::default() });
             self.streams.len() - 1
         })
     }
@@ -277,10 +318,13 @@ impl Watermarks {
     /// late for all joins, including those that are registered later.
     #[inline]
     pub(crate) fn remembered_from(&self, slot: StreamSlot) -> i64 {
-        let (stream, all) = (&self.streams[slot], &self.streams[ALL_STREAMS]);
-        let read = [stream, all].into_iter().filter(|stream| !stream.readers.is_empty());
-        let slowest = read.map(|stream| stream.slowest).min().unwrap_or_else(|| self.start_of(ALL_STREAMS));
-        if stream.name.is_some() && stream.clocks.latest != NEVER { slowest.min(self.start_of(slot)) } else { slowest }
+        let start = self.start_of(if self.streams[slot].clocks.latest == NEVER { ALL_STREAMS } else { slot });
+        self.with_paths(slot).map(|stream| stream.slowest).fold(start, i64::min)
+    }
+
+    /// The watermark with which a new join of the documents without a stream would start, if there have been any.
+    pub(crate) fn start_of_unnamed(&self) -> Option<i64> {
+        Some(self.start_of(OTHER_STREAMS)).filter(|start| *start != NEVER)
     }
 
     /// The named streams that have had a document, each with its largest timestamp.
@@ -296,7 +340,7 @@ impl Watermarks {
     /// Whether a document of a stream is behind the watermark of any join that reads the stream.
     #[inline]
     pub(crate) fn may_be_late(&self, slot: StreamSlot, time: i64) -> bool {
-        time < self.streams[slot].fastest.max(self.streams[ALL_STREAMS].fastest) || self.refuses_passed
+        self.with_paths(slot).any(|stream| time < stream.fastest) || self.refuses_passed
     }
 
     #[inline]
@@ -312,13 +356,18 @@ impl Watermarks {
         self.streams.iter_mut().for_each(|stream| (stream.readers, stream.followers) = Default::default());
         self.positions = all.iter().map(|(id, _)| *id).zip(0..).collect();
         for (id, set) in &all {
-            let slot = |read: &StreamSelector| read.clone().map_or(ALL_STREAMS, |name| self.add_stream(name));
-            let streams: SmallVec<[StreamSlot; 2]> = set.streams.iter().map(slot).collect();
+            let slot = |origin| match origin {
+                Origin::Stream(name) => self.add_stream(name.into()),
+                Origin::Path(path) => self.add_path(path),
+            };
+            let streams: SmallVec<[StreamSlot; 2]> = set.origins().map(slot).collect();
             self.sets.push(StreamSetTime {
                 id: *id,
-                origins: streams.to_vec(),
+                family: set.family,
+                origins: streams.iter().copied().chain((!set.root_paths.is_empty()).then_some(ALL_STREAMS)).collect(),
                 streams,
                 upstream: Vec::new(),
+                downstream: Vec::new(),
                 rank: 0,
                 position: known.get(id).cloned().unwrap_or_default(),
                 reach: Reach::default(),
@@ -332,11 +381,15 @@ impl Watermarks {
         for (position, set) in (0..).zip(&self.sets) {
             set.streams.iter().for_each(|slot| self.streams[*slot].readers.push(position));
         }
+        self.forget_unread_paths();
         self.link_upstream(stream_sets);
         for (position, set) in (0..).zip(&mut self.sets) {
-            for stream in &set.origins {
-                self.streams[*stream].followers.push(position);
-                set.position.clocks.merge(&self.streams[*stream].clocks);
+            let found = set.origins.iter().flat_map(|origin| &self.streams[*origin].found_in);
+            for slot in found.chain(&set.origins).copied().collect::<BTreeSet<_>>() {
+                self.streams[slot].followers.push(position);
+                if slot != ALL_STREAMS {
+                    set.position.clocks.merge(&self.streams[slot].clocks);
+                }
             }
             if !known.contains_key(&set.id) {
                 set.position = Position::at(set.position.clocks, NEVER);
@@ -359,7 +412,7 @@ impl Watermarks {
 
     /// Raises the watermark and the settled time of a stream set. Returns whether either has changed.
     #[inline]
-    fn move_to(&mut self, position: usize, watermark: i64) -> bool {
+    pub(super) fn move_to(&mut self, position: usize, watermark: i64) -> bool {
         let watermark = watermark.max(self.sets[position].position.watermark);
         let settled = self.settled_at(&self.sets[position], watermark);
         let own = &mut self.sets[position].position;
@@ -390,6 +443,7 @@ impl Watermarks {
             set.upstream.sort_unstable();
             set.upstream.dedup();
             let from = set.clone();
+            from.upstream.iter().for_each(|id| self.sets[self.positions[id] as usize].downstream.push(position as u32));
             for (later, step) in next[position].iter().copied() {
                 let set = &mut self.sets[later];
                 set.origins.extend(&from.origins);
@@ -401,7 +455,7 @@ impl Watermarks {
         }
     }
 
-    fn update_reader_times(&mut self, slot: StreamSlot) {
+    pub(super) fn update_reader_times(&mut self, slot: StreamSlot) {
         let stream = &mut self.streams[slot];
         stream.slowest = i64::MAX;
         stream.settled = i64::MAX;
@@ -434,30 +488,33 @@ impl Watermarks {
     /// have been [expected](Self::expect_dated).
     #[inline]
     pub(crate) fn observe(&mut self, slot: StreamSlot, clock: i64, origin: TimeOrigin) {
-        for slot in [slot, ALL_STREAMS] {
-            let stream = &mut self.streams[slot];
-            stream.clocks.observe(clock, origin);
-            for position in &stream.followers {
-                let set = &mut self.sets[*position as usize];
-                let was_lagging = set.position.is_lagging();
-                set.position.clocks.observe(clock, origin);
-                if !was_lagging && set.position.is_lagging() && !self.mixed.contains(position) {
-                    self.mixed.push(*position);
-                }
-                if clock >= set.position.watermark && !std::mem::replace(&mut set.is_pending, true) {
-                    self.pending.push(*position);
-                }
+        self.streams[ALL_STREAMS].clocks.observe(clock, origin);
+        let stream = &mut self.streams[slot];
+        stream.clocks.observe(clock, origin);
+        for position in &stream.followers {
+            let set = &mut self.sets[*position as usize];
+            let was_lagging = set.position.is_lagging();
+            set.position.clocks.observe(clock, origin);
+            if !was_lagging && set.position.is_lagging() && !self.mixed.contains(position) {
+                self.mixed.push(*position);
+            }
+            if clock >= set.position.watermark && !std::mem::replace(&mut set.is_pending, true) {
+                self.pending.push(*position);
             }
         }
     }
 
     /// Records that the joins registered up to `version` have received a document of the stream `slot`. A late
-    /// document counts as one at the watermark.
+    /// document counts as one at the watermark. A join without a stream has looked for its paths in every stream.
     #[inline]
     pub(crate) fn record_beginning(&mut self, slot: StreamSlot, clock: i64, version: u64) {
-        for position in self.streams[slot].followers.iter().chain(&self.streams[ALL_STREAMS].followers) {
+        let is_named = |position: &&u32| self.sets[**position as usize].origins[0] != ALL_STREAMS;
+        for position in self.streams[slot].followers.iter().filter(is_named).chain(&self.streams[ALL_STREAMS].followers)
+        {
             let set = &self.sets[*position as usize];
-            self.beginnings.record((set.id, version), clock.max(set.position.watermark));
+            let start = || self.start_of(slot).min(self.held_at(set));
+            let watermark = if set.clock().is_some() { set.position.watermark } else { start() };
+            self.beginnings.record((set.id, version), clock.max(watermark));
         }
     }
 
@@ -469,41 +526,28 @@ impl Watermarks {
         }
     }
 
-    /// Gives each pending stream set a target. Returns the largest target that is an increase.
+    /// Gives each pending stream set a target.
     #[inline]
-    pub(crate) fn choose_targets(&mut self) -> Option<i64> {
+    pub(crate) fn choose_targets(&mut self) {
         self.former_hold = i64::MAX;
         std::mem::swap(&mut self.pending, &mut self.moving);
         self.moving.iter().for_each(|position| self.sets[*position as usize].is_pending = false);
-        self.set_targets(i64::MAX)
+        self.set_targets(i64::MAX);
     }
 
     /// Chooses targets only for the stream sets of one document, and no further than its `clock`, so that the rest of
     /// the batch does not become late.
-    pub(crate) fn choose_targets_within_batch(&mut self, slot: StreamSlot, clock: i64) -> Option<i64> {
-        let followers = self.streams[slot].followers.iter().chain(&self.streams[ALL_STREAMS].followers);
+    pub(crate) fn choose_targets_within_batch(&mut self, slot: StreamSlot, clock: i64) {
+        let followers = self.streams[slot].followers.iter();
         self.moving.extend(followers.filter(|position| self.sets[**position as usize].is_pending));
-        self.set_targets(clock)
+        self.set_targets(clock);
     }
 
-    fn set_targets(&mut self, max: i64) -> Option<i64> {
-        let mut largest = None;
+    fn set_targets(&mut self, max: i64) {
         for position in &self.moving {
             let set = &mut self.sets[*position as usize];
-            let target = set.position.goal(self.lateness, set.hold.min(max));
-            largest = largest.max((target > set.position.watermark).then_some(target));
-            set.target = Some(target.max(set.position.watermark));
+            set.target = Some(set.position.goal(self.lateness, set.hold.min(max)).max(set.position.watermark));
         }
-        largest
-    }
-
-    /// For a runner without a clock: the time up to which a batch fires the timers of all stream sets, as an advance
-    /// would. `clock` is the batch's largest timestamp, and `moved` is the result of [`Self::choose_targets`].
-    #[inline]
-    pub(crate) fn shared_firing_limit(&self, clock: i64, moved: Option<i64>) -> i64 {
-        let latest = self.start_of(ALL_STREAMS);
-        let limit = if clock >= latest { latest } else { clock.saturating_sub(self.overall_lateness()) };
-        limit.max(moved.unwrap_or(NEVER))
     }
 
     /// Sets the targets so that each stream set moves to `watermark(id)`.
@@ -599,6 +643,7 @@ impl Watermarks {
         }
         self.beginnings.write(&mut writer);
         writer.block(&origins.bytes);
+        writer.block(&self.save_paths().bytes);
         self.forms.write(&mut writer, |set| self.set(set).is_some());
         writer
     }
@@ -621,7 +666,7 @@ impl Watermarks {
                 let stream = reader.option(Reader::text)?.map(Arc::from);
                 Ok(Progress { stream, time: reader.read_i64()?, holds: reader.take(1)?[0] != 0 })
             })?;
-            watermarks.beginnings = Beginnings::read(&mut reader)?;
+            watermarks.beginnings = Beginnings::read(&mut reader, stream_sets)?;
             let origins = &mut Reader::new(reader.block()?);
             watermarks.streams[ALL_STREAMS].clocks = Clocks::read(clock.unwrap_or(NEVER), origins)?;
             for (name, latest) in streams {
@@ -629,8 +674,10 @@ impl Watermarks {
                 watermarks.streams[slot].clocks = Clocks::read(latest, origins)?;
             }
             for (id, latest, watermark) in sets {
-                watermarks.restored.insert(id, Position::read(latest, watermark, origins)?);
+                let position = Position::read(latest, watermark, origins)?;
+                watermarks.restored.extend(stream_sets.named_by(id).into_iter().map(|id| (id, position.clone())));
             }
+            watermarks.restore_paths(&mut Reader::new(reader.block()?))?;
             watermarks.forms = if reader.is_empty() {
                 SeenForms::unrecorded(stream_sets.sorted().into_iter().map(|(id, _)| id))
             } else {
@@ -646,6 +693,6 @@ impl Watermarks {
 pub(crate) struct MovedWatermarks {
     /// The stream sets, each with its new settled time.
     pub(crate) sets: SmallVec<[(StreamSetId, i64); 2]>,
-    /// The streams that these stream sets name.
+    /// The streams and the root paths that these stream sets name.
     pub(crate) streams: SmallVec<[StreamSlot; 4]>,
 }

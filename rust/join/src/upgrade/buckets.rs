@@ -9,7 +9,8 @@
 
 use super::layouts::read_split_layout;
 use super::records::{LegacyNames, LegacyRecords};
-use super::times::{complete_watermarks, convert_bucket_watermarks};
+use super::root_paths::find_in_only_stream;
+use super::times::{complete_watermarks, convert_bucket_watermarks, is_former};
 use crate::buckets::plan::edge_names;
 use crate::buckets::saved_plan::{self, PlanEntry, SavedPlan, identity, read_hash};
 use crate::buckets::segment;
@@ -19,6 +20,7 @@ use crate::plan::identity::stable_names::StableNames;
 use crate::plan::population::Population;
 use crate::time::watermarks::Watermarks;
 use sardonyx_index::bytes::{Malformed, Read, Reader};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The segments of release 0.2.0 have the current layout, and the records that `records.rs` converts.
@@ -105,8 +107,22 @@ pub fn watermarks(
     fired: Option<&FiringProgress>,
 ) -> Read<Watermarks> {
     let saved = complete_watermarks(plan.population(), clock, saved.into(), plan.last_without_beginning)?;
+    let lacks_root_paths = is_former(&saved)?;
     let saved = convert_bucket_watermarks(saved, clock, lateness, |set| Some(fired?.of(set)?.done))?;
-    Watermarks::restore(lateness, clock, &saved, plan.population().stream_sets())
+    let mut watermarks = Watermarks::restore(lateness, clock, &saved, plan.population().stream_sets())?;
+    if lacks_root_paths {
+        find_in_only_stream(plan.population(), &mut watermarks, BTreeSet::new(), |_| true);
+    }
+    Ok(watermarks)
+}
+
+/// Gives each stream set the progress of its family, whose members had one time up to release 0.7.0.
+pub fn with_family_members(plan: &PartitionPlan, mut progress: FiringProgress) -> FiringProgress {
+    let sets = plan.population().stream_sets().sorted().into_iter().filter(|(id, _)| progress.of(*id).is_none());
+    let mut members: Vec<_> = sets.filter_map(|(id, set)| Some((id, progress.of(set.family)?))).collect();
+    progress.sets.append(&mut members);
+    progress.sets.sort_unstable_by_key(|(id, _)| *id);
+    progress
 }
 
 /// Completes the progress of release 0.3.0 and earlier, in which `done` and `certain` stood for all stream sets.

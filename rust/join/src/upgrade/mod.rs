@@ -18,6 +18,7 @@ mod buckets;
 mod layouts;
 mod logged_batches;
 mod records;
+mod root_paths;
 mod series;
 mod split;
 mod states;
@@ -26,7 +27,7 @@ mod thresholds;
 mod times;
 mod totals;
 
-pub use buckets::{firing_progress, partition_plan, segment, watermarks};
+pub use buckets::{firing_progress, partition_plan, segment, watermarks, with_family_members};
 pub use layouts::{index_placements, placed};
 pub use logged_batches::{logged_placements, logged_witnesses};
 pub use states::{RestoreError, restore};

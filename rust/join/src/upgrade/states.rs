@@ -12,8 +12,8 @@
 
 use super::layouts::read_split_layout;
 use super::thresholds::{SharedThresholds, TupleMerger, Upgrade};
-use super::times::{complete_watermarks, convert_state_watermarks};
-use super::{steps, totals};
+use super::times::{complete_watermarks, convert_state_watermarks, is_former};
+use super::{root_paths, steps, totals};
 use crate::engine::Engine;
 use crate::engine::saved::restore::{
     ContinuedSubscriptions, DroppedSubscriptions, Restoration, SavedHead, SavedSubscription, SavedTables,
@@ -151,6 +151,7 @@ fn read_state(
         head.watermarks = complete_watermarks(population, head.clock, head.watermarks, head.version)?;
         converted_values = steps::convert_tables(population, &mut tables, &mut engine.state.values);
     }
+    let lacks_root_paths = is_former(&head.watermarks)?;
     convert_state_watermarks(&mut head, &tables, engine.state.settings.lateness_us)?;
     let upgrade =
         if format < Format::SharedThresholds { Upgrade::new(population, SharedThresholds::None) } else { None };
@@ -192,5 +193,8 @@ fn read_state(
         engine.totals.loss_aliases = Some(LossAliases::new(totals::loss_subjects));
     }
     restoration.finish(engine, population)?;
+    if lacks_root_paths {
+        root_paths::find_in_state(population, engine);
+    }
     Ok(dropped)
 }

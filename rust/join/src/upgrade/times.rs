@@ -93,8 +93,15 @@ impl<'b> SavedTimes<'b> {
             Position::at(Clocks::of_unknown_origins(latest), watermark).write(&mut origins);
         }
         writer.block(&origins.bytes);
+        // No root path is known to have occurred.
+        writer.block(&[]);
         writer.bytes
     }
+}
+
+/// Whether complete watermarks are those of release 0.7.0 or earlier.
+pub(super) fn is_former(saved: &[u8]) -> Read<bool> {
+    Ok(SavedTimes::read_former(saved)?.is_some())
 }
 
 /// Converts the complete watermarks of a saved state, given the present `lateness`.

@@ -66,7 +66,6 @@ pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_,
 pub(super) fn named_warnings(warnings: &[Warning]) -> Vec<(&'static str, &str)> {
     let named = warnings.iter().map(|warning| match warning {
         Warning::Conflict(document_id) => ("conflict", &**document_id),
-        Warning::Lagging(document_id) => ("lagging", &**document_id),
         Warning::NearlyFull(document_id) => ("nearly_full", &**document_id),
         Warning::UnreadableValue(subscription_id) => ("unreadable_value", &**subscription_id),
         Warning::BelatedReply(subscription_id) => ("belated_reply", &**subscription_id),

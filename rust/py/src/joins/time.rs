@@ -8,6 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use sardonyx_join::engine::firing::{FiringScope, TimerRun};
 use sardonyx_join::engine::publish::OutputOptions;
+use sardonyx_join::engine::session::StreamSetStatus;
 use sardonyx_join::time::holds::Progress;
 use std::sync::Arc;
 
@@ -17,9 +18,25 @@ pub(super) type Pending = (usize, Vec<(Vec<String>, i64)>);
 /// For each input that is not caught up: its stream, how far it has been read, and whether it holds the watermark.
 pub(crate) type Inputs = Vec<(Option<String>, Option<i64>, bool)>;
 
-/// A stream set's id, streams, largest timestamp, watermark and earliest due time, whether it has absences,
-/// whether it has had only dates, and its lateness.
-pub(super) type StreamSet = (u64, Vec<Option<String>>, Option<i64>, Option<i64>, Option<i64>, bool, bool, i64);
+type Streams = Vec<Option<String>>;
+
+/// The fields of `sardonyx.joins.engine.StreamSet`.
+pub(super) type StreamSet = (u64, Streams, Option<i64>, Option<i64>, Option<i64>, bool, bool, i64, Streams, u64);
+
+pub(super) fn stream_set(set: StreamSetStatus) -> StreamSet {
+    (
+        set.id,
+        set.streams,
+        set.clock,
+        set.watermark,
+        set.next_deadline,
+        set.has_absences,
+        set.has_only_dates,
+        set.lateness,
+        set.found_streams,
+        set.family,
+    )
+}
 
 pub(crate) fn progress_of(inputs: Inputs) -> Vec<Progress> {
     let progress = |(stream, time, holds): (Option<String>, Option<i64>, bool)| Progress {

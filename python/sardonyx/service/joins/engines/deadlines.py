@@ -307,7 +307,8 @@ class Deadlines:
         stamped = (now_us for document in documents if is_undated(document, self._settings.joins))
         # A timestamp in the future moves the watermark no further than the present does.
         latest_us = min(max((*times.values(), *stamped), default=_NEVER_US), now_us)
-        stream_sets = broker.joins.stream_sets_reading({document.stream for document in documents})
+        streams = {document.stream for document in documents}
+        stream_sets = [each.stream_set_id for each in broker.joins.stream_sets() if any(map(each.follows, streams))]
         if any(not isinstance(documents[position].timestamp, Stamp) for position in times):
             lateness_us = microseconds(self._settings.joins.lateness)
         else:

@@ -55,7 +55,6 @@ class OperatorJoins(JoinMemory):
         self._index = index
         self._folder = folder
         self._name = store.identity
-        index.broker.joins.use_clock()
         self._threads = index.broker.settings.threads or processors()
         self._saved_version = index.joins_version
         self._written: tuple[int, int, bytes] | None = None
@@ -136,7 +135,6 @@ class OperatorJoins(JoinMemory):
         self._covered = last_document(self._store)
         self._written = None
         self._stand_in = stand_in = QuietBroker(self._index.broker.settings)
-        stand_in.joins.use_clock()
         try:
             yield lambda _, joins: stand_in.register_many([each.subscription for each in joins], stored=True)
         finally:

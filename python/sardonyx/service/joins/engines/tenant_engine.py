@@ -46,7 +46,6 @@ class TenantEngine:
         self.owner = owner
         self.tenant = owner.scope.tenant
         self.broker = QuietBroker(owner.budget())
-        self.broker.joins.use_clock()
         self.subscriptions: dict[str, Subscription | None] = {}
         """The subscriptions by stored id; None for a subscription that is withheld."""
         self.extents: dict[str, Extent] = {}

@@ -454,7 +454,8 @@ class Timekeeper:
     def _idle_of(self, owner: str, stream_set: StreamSet) -> Idle:
         """The `Idle` of a stream set at the last tick."""
         by_stream_set = self._idle.get(tenant_key(owner), {})
-        return by_stream_set.get(stream_set.stream_set_id) or by_stream_set.get(None) or Idle()
+        keys = (stream_set.stream_set_id, stream_set.family_id, None)
+        return next((by_stream_set[key] for key in keys if key in by_stream_set), Idle())
 
     def tick(self, now: datetime, progress: Sequence[SourceProgress]) -> None:
         """Advance the uptime to `now`, and record the sources' `progress` at that moment."""

@@ -95,10 +95,7 @@ def latest_time(reports: Sequence[Mapping[str, Any]]) -> int | None:
 
 def join_times(reports: Sequence[Mapping[str, Any]]) -> JoinTimes:
     """The largest timestamps, and the times before which no deadline is due, after a batch in which buckets ran."""
-    if reports[0]["stream_sets"] is None:
-        lateness_us = max(report["lateness_us"] for report in reports)
-        return {None: SetTime(latest_time(reports), next_deadline(reports), lateness_us)}
-    times: dict[int | None, SetTime] = {}
+    times: dict[int, SetTime] = {}
     first_us = _AT_ONCE_US if must_fire_again(reports) else None
     for report in reports:
         for set_id, clock_us, due_us, lateness_us in report["stream_sets"]:

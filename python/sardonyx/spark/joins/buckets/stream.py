@@ -154,10 +154,10 @@ class BucketJoins:
             witnesses = WitnessTask(
                 index.reference(), record["settings"], record["arrival_us"], has_arrival=has_arrival
             )
-            progress, advance_us, has_clock, advances = Timing.of_logged(record)
+            progress, advance_us, advances, _ = Timing.of_logged(record)
             task = BucketTask(
                 witnesses, record["buckets"], self._ids, *self._plan, advance_us=advance_us,
-                progress=tuple(progress), has_clock=has_clock, advances=tuple(advances),
+                progress=tuple(progress), advances=tuple(advances),
             )  # fmt: skip
             task = self._with_repairs(spark, batch_id, task, record["due"])
         self._slot.fill(task)

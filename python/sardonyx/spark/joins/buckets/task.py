@@ -90,7 +90,6 @@ class BucketTask:
     """The void marks that a first pass over a table has found."""
     progress: tuple[InputProgress, ...] = ()
     """The inputs of a stream that are not caught up after this batch."""
-    has_clock: bool = False
     """As in `Timing`."""
     advances: tuple[Advance, ...] = ()
     """As in `Timing`."""
@@ -152,7 +151,7 @@ class BucketTask:
         segments = None if state is None else state.segments()
         settings = Extractor(self.witnesses.state).compiled
         batch = (parcels, number, self.buckets, self.witnesses.arrival_us)
-        timing = (self.progress, self.advance_us, self.has_clock, self.advances)
+        timing = (self.progress, self.advance_us, self.advances)
         bucket = plan.bucket(settings, *batch, time, segments, *timing, void)
         has_repeated, warnings = False, Counter[JoinWarning]()
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):

@@ -314,10 +314,13 @@ impl<'b> Restoration<'b> {
                 .state
                 .lost_measures
                 .restore(section, &engine.state.values.sets, |id| number(IdKind::Operand, id))?,
-            MISSED => engine.state.missed.restore(section)?,
+            MISSED => engine.state.missed.restore(section, population.stream_sets())?,
             LATE_DOCUMENTS => {
                 while !section.is_empty() {
-                    let (number, sets) = (section.read_u32()?, section.list(Reader::read_u64)?);
+                    let number = section.read_u32()?;
+                    let stored = section.list(Reader::read_u64)?.into_iter();
+                    let mut sets: Vec<_> = stored.flat_map(|id| population.stream_sets().named_by(id)).collect();
+                    sets.sort_unstable();
                     let document = self.document_ids.get(number as usize).copied().flatten();
                     engine.state.late_documents.extend(document.map(|document| (document, sets.into())));
                 }
@@ -342,12 +345,15 @@ impl<'b> Restoration<'b> {
                 }
             }
             REPORTED_SILENCES => {
-                engine.absences.watches.silences = ReportedSilences::restore(section, &engine.state.watermarks)?;
+                engine.absences.watches.silences = ReportedSilences::restore(section, population.stream_sets())?;
             }
             REPORTED_ABSENCES => engine.absences.reported.restore(population, &engine.state, section)?,
-            QUIET_PERIODS => {
-                engine.quiet.restore(section, |id| self.continued.contains_key(id), &mut engine.state.timers)?
-            }
+            QUIET_PERIODS => engine.quiet.restore(
+                population,
+                section,
+                |id| self.continued.contains_key(id),
+                &mut engine.state.timers,
+            )?,
             QUIET_LOG => self.quiet_log = bytes,
             PAUSES => engine.absences.waiting.pauses = Pauses::restore(section)?,
             FRONTIERS => engine.absences.waiting.frontiers = Frontiers::restore(section)?,

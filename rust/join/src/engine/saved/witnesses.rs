@@ -10,7 +10,7 @@ use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
 use crate::plan::population::Population;
 use crate::plan::scratch::RootText;
-use crate::state::admission::UNKNOWN_CONTENT;
+use crate::state::admission::{UNKNOWN_CONTENT, sources_of};
 use crate::time::forms::TimeForm;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 
@@ -21,12 +21,24 @@ const HAS_DOUBTS: u32 = u32::MAX;
 /// Stands in place of the text of a value, and announces a set. UTF-8 does not have this byte.
 const SET_FOLLOWS: &[u8] = &[0xff];
 
-/// Encodes the witnesses, the digest and the form of the time of a document.
-pub fn encode_witnesses(ExtractedDocument { witnesses, digest, .. }: &ExtractedDocument<'_>) -> Vec<u8> {
+/// Encodes the witnesses, the digest and the form of the time of a document, followed by the root paths that the
+/// witnesses do not imply.
+pub fn encode_witnesses(population: &Population, document: &ExtractedDocument<'_>) -> Vec<u8> {
+    let ExtractedDocument { witnesses, digest, .. } = document;
+    let implied = population.root_paths_of(sources_of(population, witnesses));
+    let mut further = witnesses.root_paths.clone();
+    further.retain(|path| implied.binary_search(path).is_err());
+    further.sort_unstable();
     let mut writer = Writer::default();
     write_witnesses(&mut writer, witnesses.tuples.iter(), &witnesses.unsearched, &witnesses.doubts);
+    if writer.bytes.is_empty() && !further.is_empty() {
+        // No unsearched nodes, and no tuples.
+        writer.length(0);
+        writer.length(0);
+    }
     writer.write_u64(*digest);
     writer.bytes.push(witnesses.form as u8);
+    further.into_iter().for_each(|path| writer.write_u64(path));
     writer.bytes
 }
 
@@ -94,6 +106,9 @@ pub(crate) fn decode_witnesses<'b>(population: &Population, bytes: &'b [u8]) -> 
     if !reader.is_empty() {
         witnesses.form = TimeForm::numbered(reader.take(1)?[0])?;
     }
+    while !reader.is_empty() {
+        witnesses.root_paths.push(reader.read_u64()?);
+    }
     Ok((witnesses, digest))
 }
 
@@ -145,7 +160,9 @@ pub fn decode_document<'b>(
     arrival: i64,
     witnesses: &'b [u8],
 ) -> Read<ExtractedDocument<'b>> {
-    let (witnesses, digest) = decode_witnesses(population, witnesses)?;
+    let (mut witnesses, digest) = decode_witnesses(population, witnesses)?;
+    let implied = population.root_paths_of(sources_of(population, &witnesses));
+    witnesses.root_paths.extend(implied);
     Ok(ExtractedDocument {
         number,
         stream,

@@ -9,9 +9,9 @@ use super::packed::{FlatCell, FlatTuple};
 use super::watches::{Partner, Watch, Watches};
 use crate::collections::persistent::IdList;
 use crate::plan::absences::shapes::Awaited;
+use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
-use crate::plan::streams::flows::streams_of;
-use crate::plan::streams::stream_sets::stream_set_id;
+use crate::plan::streams::stream_sets::StreamSetId;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::collections::BTreeMap;
 
@@ -77,12 +77,9 @@ impl AbsenceOperator<'_> {
             else {
                 continue;
             };
-            let set = *sets
-                .entry([left_source, source])
-                .or_insert_with(|| stream_set_id(&streams_of(population, [left_source, source])));
-            if self.state.watermarks.set(set).is_none() {
-                continue;
-            }
+            let set =
+                sets.entry([left_source, source]).or_insert_with(|| stream_set_of(population, left_source, source));
+            let Some(set) = *set else { continue };
             let watch = Watch::new(Awaited { source, is_next }, set, tie_breaker, due, end);
             match (left, packed) {
                 (Some(left), None) => {
@@ -105,6 +102,14 @@ impl AbsenceOperator<'_> {
         }
         Ok(())
     }
+}
+
+/// The stream set of the queries that watch these two sources; `None` if no query does any longer.
+fn stream_set_of(population: &Population, left: SourceId, right: SourceId) -> Option<StreamSetId> {
+    let watching = [left, right].into_iter().filter_map(|id| population.parts().sources.get(id));
+    let fewest = watching.map(|source| &source.watching_queries).min_by_key(|queries| queries.len())?;
+    let mut queries = fewest.iter().map(|id| &population.queries()[*id]);
+    queries.find(|query| (query.key.left, query.key.right) == (Some(left), right)).map(|query| query.stream_set)
 }
 
 impl Watches {

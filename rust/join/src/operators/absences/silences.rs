@@ -11,11 +11,10 @@ use crate::ids::ValueId;
 use crate::operators::timer_output::{Silence, TimerOutput};
 use crate::plan::absences::shapes::Awaited;
 use crate::plan::population::Population;
-use crate::plan::streams::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
 use crate::state::results::query_result::notification_id;
 use crate::time::StreamSetQueues;
 use crate::time::timers::{TIMER_BYTES, Timer};
-use crate::time::watermarks::Watermarks;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,12 +57,13 @@ impl ReportedSilences {
         writer
     }
 
-    pub(crate) fn restore(reader: &mut Reader<'_>, watermarks: &Watermarks) -> Read<ReportedSilences> {
+    pub(crate) fn restore(reader: &mut Reader<'_>, stream_sets: &StreamSets) -> Read<ReportedSilences> {
         let mut reported = ReportedSilences::default();
         while !reader.is_empty() {
-            reported.0.insert(reader.read_u64()?, (reader.read_i64()?, reader.read_u64()?));
+            let sets = stream_sets.named_by(reader.read_u64()?);
+            let silence = (reader.read_i64()?, reader.read_u64()?);
+            sets.into_iter().for_each(|set| reported.0.insert(set, silence));
         }
-        reported.forget(|set| watermarks.set(*set).is_none());
         Ok(reported)
     }
 }

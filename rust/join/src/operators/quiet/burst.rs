@@ -50,6 +50,13 @@ impl QuietSubscription {
         }
     }
 
+    /// Takes the current stream set of the subscription, since a stored burst may name its family.
+    pub(crate) fn update_stream_set(&mut self, population: &Population) {
+        if let Some(subscription) = population.find(&self.id) {
+            self.set = population.queries()[subscription.last_step()].stream_set;
+        }
+    }
+
     pub(crate) fn is_registered_in(&self, population: &Population) -> bool {
         is_registered(population, &self.id, self.since)
     }

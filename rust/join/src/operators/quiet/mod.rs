@@ -291,13 +291,15 @@ impl QuietPeriods {
     /// Decodes [`Self::save`], and keeps the bursts of the subscription ids for which `continues` holds.
     pub(crate) fn restore(
         &mut self,
+        population: &Population,
         reader: &mut Reader<'_>,
         continues: impl Fn(&str) -> bool,
         timers: &mut Timers,
     ) -> Read<()> {
         while !reader.is_empty() {
-            let burst = Burst::read(reader)?;
+            let mut burst = Burst::read(reader)?;
             if continues(&burst.owner.id) {
+                burst.owner.update_stream_set(population);
                 self.merge(burst, timers);
             }
         }

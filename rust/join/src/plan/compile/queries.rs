@@ -21,6 +21,7 @@ use crate::plan::patterns::walks::Walk;
 use crate::plan::query::{
     PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest, WrittenPath,
 };
+use crate::plan::streams::root_paths::root_path_of;
 use crate::plan::totals::having::{Having, aggregated_values};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -292,7 +293,10 @@ impl<'q> ReducedBlocks<'q> {
             };
             interned.push((relative, from_root));
         }
-        let (source, _) = parts.acquire_source(SourceKind::Pattern { stream, path: interned[0].1 });
+        let (source, is_new) = parts.acquire_source(SourceKind::Pattern { stream, path: interned[0].1 });
+        if is_new && self.stream(number).is_none() {
+            parts.sources[source].root_path = Some(root_path_of(paths, interned[0].1));
+        }
         references.sources.push(source);
         let mut pattern_nodes: Vec<PatternNodeId> = Vec::with_capacity(reduced.nodes.len());
         let mut keys: Vec<PatternNodeKey> = Vec::with_capacity(reduced.nodes.len());

@@ -25,7 +25,8 @@ const SEPARATE_STEPS: u8 = 4;
 /// Keeps the list in a partial match within 2 kB.
 const CAPACITY: StepNumber = 1 << 14;
 
-/// A hash of the structure that the steps of a group have in common, plus the number of full groups before it.
+/// A hash of the structure that the steps of a group have in common, plus the number of groups before it that are
+/// full or have other root paths.
 pub(crate) type StepGroupId = u128;
 pub(crate) type StepNumber = u16;
 
@@ -110,11 +111,16 @@ impl Population {
             return None;
         }
         let mut place = StepPlace { step, group: structure, number: 0 };
+        // The steps of a group share their watches and the expiry of their partial matches, and so need one time.
+        let root_paths = |key: &QueryKey| -> Vec<_> {
+            self.block_sources(key).iter().map(|source| self.parts.sources[*source].root_path).collect()
+        };
         while let Some(source) = self.parts.find_source(&self.group_source(key, place.group)) {
             let known = self.query_ids.get(&QueryKey { step_group: Some(source), ..key.clone() });
             let next = self.parts.sources[source].grouped_steps.last().map_or(0, |(last, _)| last.saturating_add(1));
             let number = known.map_or(next, |known| self.queries[*known].step_number);
-            if number < CAPACITY {
+            let first = self.parts.sources[source].grouped_steps.first().map(|(_, first)| &self.queries[*first].key);
+            if number < CAPACITY && first.is_none_or(|first| root_paths(first) == root_paths(key)) {
                 return Some(StepPlace { number, ..place });
             }
             place.group = place.group.wrapping_add(1);

@@ -435,7 +435,7 @@ pub(crate) fn join_paths(above: &str, below: &str) -> String {
 }
 
 /// Copies a subexpression with only its own cells and constants.
-pub(super) fn subexpression(builder: &QueryBuilder, root: ExprId) -> (QueryBuilder, ExprId) {
+pub(crate) fn subexpression(builder: &QueryBuilder, root: ExprId) -> (QueryBuilder, ExprId) {
     let QueryBuilder { mut cells, mut constants } = QueryBuilder::default();
     let root = builder.query(root).extract(&mut cells);
     for cell in &mut cells {

@@ -333,6 +333,7 @@ impl Population {
                 }
             } else {
                 self.insert_filters_of_node(&mut builder, id);
+                self.root_paths.insert_filter(&self.paths, &mut builder, id);
             }
         }
         let gone: Vec<String> =

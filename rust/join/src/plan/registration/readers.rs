@@ -5,14 +5,14 @@
 //! directions: `is_added` tells an addition from a removal.
 
 use super::change_log::ChangeLog;
-use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
+use crate::collections::persistent::{add_sorted, remove_sorted};
 use crate::plan::absences::shapes::{ShapeMember, WatchPlan};
-use crate::plan::parts::{FOLLOWER_RETENTION, QueryId, Source, SourceId};
+use crate::plan::parts::{FOLLOWER_RETENTION, QueryId, Source, SourceId, SourceKind};
 use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
 use crate::plan::streams::flows::streams_of;
-use crate::plan::streams::stream_sets::{StreamSetId, stream_set_id, update_count};
+use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::sync::{Arc, OnceLock};
 
@@ -162,14 +162,17 @@ impl Population {
     /// Counts a query in its stream set and in the sources of its blocks. Returns the stream set.
     pub(super) fn count_streams(&mut self, key: &QueryKey, is_added: bool) -> StreamSetId {
         let streams = streams_of(self, key.sides().map(|(_, source)| source));
-        let steps = || std::iter::successors(Some(key), |step| Some(&self.queries[self.previous_step(step)?].key));
-        let sources: IdList =
-            steps().map(|step| step.right).chain(steps().last().and_then(|first| first.left)).collect();
+        let sources = self.block_sources(key);
+        let paths = self.root_paths_of(sources.iter().copied());
         let earlier = self.previous_step(key).map(|step| self.queries[step].stream_set);
-        let id = stream_set_id(&streams);
-        self.stream_sets.count_query(id, &streams, earlier, key.kind == OperatorKind::Absence, is_added);
+        let id = self.stream_sets.count_query(&streams, paths, earlier, key.kind == OperatorKind::Absence, is_added);
         for source in sources {
-            update_count(&mut self.parts.sources[source].stream_sets, &id, is_added);
+            let source = &mut self.parts.sources[source];
+            update_count(&mut source.stream_sets, &id, is_added);
+            if let (Some(root_path), SourceKind::Pattern { path, .. }) = (source.root_path, &source.kind) {
+                let filters = if is_added { &mut self.missing_filters } else { &mut self.stale_filters };
+                filters.extend(self.root_paths.count_block(root_path, *path, is_added));
+            }
         }
         id
     }

@@ -3,6 +3,8 @@
 //! A subscription with `PUBLISH` turns its results into the documents of a *derived* stream. A delay or loss on one
 //! stream therefore affects all streams downstream of it.
 
+use super::root_paths::RootPath;
+use super::stream_sets::stream_id;
 use crate::plan::parts::{SourceId, SourceKind};
 use crate::plan::population::Population;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -12,6 +14,22 @@ use std::sync::Arc;
 
 /// The stream that a block reads. `None` means every stream that is not derived.
 pub type StreamSelector = Option<Arc<str>>;
+
+/// What gives the tuples of a block their time: its stream or, if it names none, its root path.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Origin<'p> {
+    Stream(&'p str),
+    Path(RootPath),
+}
+
+impl Origin<'_> {
+    pub(crate) fn id(self) -> u64 {
+        match self {
+            Origin::Stream(name) => stream_id(Some(name)),
+            Origin::Path(path) => path,
+        }
+    }
+}
 
 /// The graph of streams for one version of a population. Registration refuses cycles.
 #[derive(Debug, Default)]
@@ -109,7 +127,20 @@ pub(crate) fn streams_of(
     found
 }
 
-/// Returns the stream of a source's last block. The source's tuples expire with the slowest reader of that stream.
+/// Returns the origin of a source's last block. The source's tuples expire with the slowest reader of that origin.
+#[inline]
+pub(crate) fn last_origin(population: &Population, id: SourceId) -> Option<Origin<'_>> {
+    let source = population.parts().sources.get(id)?;
+    let step = match &source.kind {
+        SourceKind::Pattern { stream: Some(name), .. } => return Some(Origin::Stream(name)),
+        SourceKind::Pattern { stream: None, .. } => return source.root_path.map(Origin::Path),
+        SourceKind::PartialMatches(query) => query,
+        SourceKind::StepGroup { .. } => source.grouped_steps.first()?.1,
+    };
+    last_origin(population, population.queries()[*step].key.right)
+}
+
+/// Returns the stream of a source's last block.
 #[inline]
 pub(crate) fn last_stream(population: &Population, source: SourceId) -> Option<&str> {
     match &population.parts().sources.get(source)?.kind {

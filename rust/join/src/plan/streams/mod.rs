@@ -2,4 +2,5 @@
 //! this.
 
 pub(crate) mod flows;
+pub(crate) mod root_paths;
 pub(crate) mod stream_sets;

@@ -12,7 +12,7 @@ use crate::plan::budget::{Payer, ResourceBudget};
 use crate::plan::parts::{Operand, SourceId};
 use crate::plan::patterns::verbatim::VERBATIM_MARK;
 use crate::plan::population::Population;
-use crate::plan::streams::flows::last_stream;
+use crate::plan::streams::flows::last_origin;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
 use smallvec::SmallVec;
@@ -151,9 +151,9 @@ impl State {
         self.cell_pool.recycle(tuple.cells);
     }
 
-    /// The watermark of the slowest reader of a source's stream.
+    /// The watermark of the slowest reader of a source's origin.
     pub(crate) fn retained_from(&self, population: &Population, source: SourceId) -> i64 {
-        self.watermarks.slowest_reader(self.watermarks.slot(last_stream(population, source))).unwrap_or(i64::MIN)
+        self.watermarks.slowest_reader(self.watermarks.slot(last_origin(population, source))).unwrap_or(i64::MIN)
     }
 
     /// Stores a tuple until the watermark passes `until`. Each distinct pair of a compared operand and a value gets one
@@ -203,7 +203,7 @@ impl State {
         self.max_tuple_time = self.max_tuple_time.max(time);
         self.has_hidden_tuples |= self.tuples[id].since > 0;
         if until < i64::MAX {
-            self.expiry.push(self.watermarks.slot(last_stream(population, self.tuples[id].source)), until, id, serial);
+            self.expiry.push(self.watermarks.slot(last_origin(population, self.tuples[id].source)), until, id, serial);
         }
         id
     }

@@ -12,7 +12,7 @@ use crate::plan::parts::{Reading, SourceId};
 use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
 use crate::plan::registration::late_readers::{LateReader, LateReading};
-use crate::plan::streams::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
 use crate::plan::subscription::Subscription;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
@@ -164,10 +164,14 @@ impl MissedDocuments {
         })
     }
 
-    pub(crate) fn restore(&mut self, reader: &mut Reader<'_>) -> Read<()> {
+    pub(crate) fn restore(&mut self, reader: &mut Reader<'_>, stream_sets: &StreamSets) -> Read<()> {
         while !reader.is_empty() {
-            let (name, records) = ((reader.read_u64()?, reader.read_u64()?), reader.list(PossibleLoss::read)?);
-            self.edit(name, |losses| records.into_iter().for_each(|record| losses.insert(record)));
+            let sets = stream_sets.named_by(reader.read_u64()?);
+            let name = reader.read_u64()?;
+            let records = reader.list(PossibleLoss::read)?;
+            for set in sets {
+                self.edit((set, name), |losses| records.iter().for_each(|record| losses.insert(*record)));
+            }
         }
         Ok(())
     }
