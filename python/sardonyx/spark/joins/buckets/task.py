@@ -90,7 +90,6 @@ class BucketTask:
     """The void marks that a first pass over a table has found."""
     progress: tuple[InputProgress, ...] = ()
     """The inputs of a stream that are not caught up after this batch."""
-    """As in `Timing`."""
     advances: tuple[Advance, ...] = ()
     """As in `Timing`."""
 
