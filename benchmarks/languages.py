@@ -70,17 +70,15 @@ def _measure(language: str, count: int) -> list[Figure]:
     broker.publish(_order(0))
     with tempfile.TemporaryDirectory() as folder:
         index = Path(folder, "index.sdx")
-        state = Path(folder, "joins.state")
         broker.save(index)
-        broker.save_state(state)
-        restarting = _seconds(lambda: Broker.load(index).restore_state(state))
+        restarting = _seconds(lambda: Broker.load(index))
         file_bytes = index.stat().st_size
     return [
         Figure(title, "register_many", registering, "s"),
         Figure(title, "growth of the process", growth / count, "bytes/subscription"),
         Figure(title, "counted by stats()", counted / count, "bytes/subscription"),
         Figure(title, "file", file_bytes / count, "bytes/subscription"),
-        Figure(title, "load and restore_state", restarting * 1000, "ms"),
+        Figure(title, "load with the join state", restarting * 1000, "ms"),
     ]
 
 

@@ -69,8 +69,8 @@ def make_tables() -> None:
 
 
 def save_and_restore() -> None:
-    broker = Broker()
-    broker.register("unshipped", "/order[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 1 d} /shipment[@id->b]", language="xscl")
+    broker = Broker(timestamp="fileOrder")
+    broker.register("unshipped", "/order[@id->a] NOT FOLLOWED BY{a = b, 1 d} /shipment[@id->b]", language="xscl")
     assert broker.publish_batch([Path("orders/a.xml")]).documents == 1
     broker.save(Path("saved.sdx").absolute().as_uri())
     broker.save_state("joins.state")
