@@ -54,7 +54,7 @@ also logs the first loss of each kind as a warning of the logger `sardonyx`:
 | a value that a field cannot read | `MatchReport.field_errors` |
 | the joins that `match`, `match_batch` and `transform` do not run | no report |
 
-Likely mistakes are logged once in the same way, such as a local time without a zone. If its first ten documents
+Likely mistakes are logged once in the same way, such as a swapped id and query. If its first ten documents
 match nothing at all, a broker looks for a forgotten namespace and the like; `explain` examines any other miss.
 A call without a report raises an exception or a Python warning instead, as `match`, `register` and `Broker.open` do.
 

@@ -624,7 +624,7 @@ def json_lines(body: bytes, keys: Sequence[str], most_lines: int) -> list[Any] |
     """
 
 def parse_timestamps(texts: Any) -> Any | None:
-    """`parse_timestamp` for an Arrow array, which may have nulls; None if a text is no time."""
+    """`parse_timestamp` for an Arrow array, which may have nulls; None if a text is no `TimeForm.INSTANT`."""
 
 def content_ids(payloads: Any) -> Any:
     """`sardonyx.publishing.identity.content_id` for an Arrow array of `large_binary`."""
@@ -908,6 +908,8 @@ class JoinState:
         """See `JoinEngine.report_progress`; each input has the fields of `InputProgress`."""
     def is_ambiguous_advance(self, index: Index, time_us: int, is_local: bool) -> bool:
         """Whether the zone of local times decides which deadlines an advance fires; `is_local` describes its time."""
+    def keep_utc(self, index: Index) -> None:
+        """See `JoinEngine.keep_utc`."""
     def keep_utc_like(self, other: JoinState) -> None:
         """Read local times as UTC for the stream sets for which another state does."""
     def used_streams(self) -> list[str]:

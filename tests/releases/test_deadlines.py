@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -77,6 +78,19 @@ def test_a_state_continues_with_queries_that_have_gained_a_comment(release: str,
     assert not broker.register_many(replace(each, query=f"(: new :) {each.query}\n") for each in joins).refused
     broker.restore_state(state)
     assert answers(broker, after, release) == EXPECTED[release][name]
+
+
+@pytest.mark.parametrize(("release", "name"), [("30c70b4", "local times")])
+def test_a_stored_join_keeps_utc_across_saves(release: str, name: str, state: Path) -> None:
+    settings, _, _ = SCENARIOS[name]
+    for _ in range(2):
+        broker = Broker.load(state.with_suffix(".sdx"), settings)
+        broker.restore_state(state)
+        broker.save_state(state)
+    now = datetime.now(UTC).replace(microsecond=0)
+    broker.publish(f"<order><id>77</id><at>{now - timedelta(minutes=1):%FT%T}</at></order>", stream="shop")
+    report = broker.publish(f"<ship><id>77</id><at>{now.isoformat()}</at></ship>", stream="shop")
+    assert (report.dead_letters, [each.subscription_id for each in report]) == ((), ["redacted", "shipped"])
 
 
 @each_scenario

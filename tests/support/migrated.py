@@ -19,6 +19,7 @@ migrate = schema._upgrade
 """The real migrations."""
 BACK_TO_0031 = (
     "ALTER TABLE document DROP COLUMN is_stamped",
+    "ALTER TABLE document DROP COLUMN time_form",
     "DROP TABLE sardonyx_join_period",
     "DROP TABLE sardonyx_stream_clock",
     "UPDATE sardonyx_version SET version_num = '0031'",

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlsplit
 
 from sardonyx.errors import SardonyxError, SettingsError
+from sardonyx.inputs.given_times import as_text
 from sardonyx.inputs.splitting import decode
 from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
@@ -47,7 +48,7 @@ def line_of(document: Document, place: str) -> Line:
     if isinstance(payload, bytes):
         text = decode(payload)
         payload = f"\ufeff{text}" if payload.startswith(b"\xef\xbb\xbf") else text  # UTF-8 is stored as it was
-    moment = document.timestamp and document.timestamp.isoformat()
+    moment = document.timestamp and as_text(document.timestamp)
     fields = {"payload": payload, "document_id": document.document_id or None, "timestamp": moment}
     return Line(document.stream or "", place, json.dumps(fields, ensure_ascii=False).encode(errors="backslashreplace"))
 

@@ -19,9 +19,9 @@ __all__ = [
     "forms_of",
     "in_zone",
     "is_local",
+    "localized",
     "parse_given_time",
     "with_form",
-    "zone_of",
 ]
 
 _COUNT_DIGITS = 8
@@ -41,6 +41,8 @@ class TimeForm(IntEnum):
     """No time at all. The runner reports that, and the document only marks the absences that it may have prevented."""
     MISDIRECTED = 5
     """The arrival of a document for which an XPath of another stream was probably meant."""
+    ZONED_DATE = 12
+    """The first moment of a date in its zone."""
 
 
 class _Local(datetime):
@@ -55,13 +57,19 @@ class _Date(datetime):
     __slots__ = ()
 
 
+class _ZonedDate(datetime):
+    """The first moment of a date in its zone."""
+
+    __slots__ = ()
+
+
 class _Count(datetime):
     """A moment that was written as a small whole number."""
 
     __slots__ = ()
 
 
-_CLASSES = {TimeForm.LOCAL: _Local, TimeForm.DATE: _Date, TimeForm.COUNT: _Count}
+_CLASSES = {TimeForm.LOCAL: _Local, TimeForm.DATE: _Date, TimeForm.ZONED_DATE: _ZonedDate, TimeForm.COUNT: _Count}
 _FORMS: dict[type[datetime], TimeForm] = {kind: form for form, kind in _CLASSES.items()}
 
 
@@ -75,6 +83,8 @@ def parse_given_time(text: str, *, small_numbers: bool = True) -> datetime:
     _, offset_us, is_date = _core.parse_written_time(text)
     if offset_us is None:
         return with_form(moment, TimeForm.DATE if is_date else TimeForm.LOCAL)
+    if is_date:
+        return with_form(moment, TimeForm.ZONED_DATE)
     digits = text.strip()
     return with_form(moment, TimeForm.COUNT) if digits.isdigit() and len(digits) <= _COUNT_DIGITS else moment
 
@@ -115,11 +125,6 @@ def forms_of(moments: Sequence[datetime | None]) -> pa.Array | None:
     return pa.array([TimeForm.INSTANT if each is None else form_of(each) for each in moments], pa.uint8())
 
 
-def zone_of(setting: str | Mapping[str, str] | None, stream: str | None) -> str | None:
-    """The zone that the setting `time_zone` gives to a stream."""
-    return setting.get(stream or "") if isinstance(setting, Mapping) else setting
-
-
 def in_zone(moment: datetime, zone: str) -> datetime:
     """The instant of a time that is in `zone` unless it has a zone. Midnight stands for the first moment of its day.
 
@@ -132,8 +137,24 @@ def in_zone(moment: datetime, zone: str) -> datetime:
         return moment
     local_us = to_microseconds(moment)
     try:
-        return from_microseconds(local_us - time_zone(zone).offset_us(local_us, moment.time() == time.min))
+        instant = from_microseconds(local_us - time_zone(zone).offset_us(local_us, moment.time() == time.min))
     except OverflowError:  # the first or the last day of the calendar, which stands for "always" or "never"
         return from_microseconds(local_us)
     except ValueError as error:
         raise ValueError(f"the time {as_text(moment)} {error}") from None
+    return with_form(instant, TimeForm.ZONED_DATE) if form_of(moment) is TimeForm.DATE else instant
+
+
+def localized(moment: datetime | None, setting: str | Mapping[str, str] | None, stream: str | None) -> datetime | None:
+    """A timestamp under the setting `time_zone`. It stays local if that names no single moment, for joins to judge.
+
+    >>> [form_of(localized(parse_given_time("2026-10-25 02:30"), zone, None)).name for zone in ("UTC", "Europe/Berlin")]
+    ['INSTANT', 'LOCAL']
+    """
+    zone = setting.get(stream or "") if isinstance(setting, Mapping) else setting
+    if moment is None or zone is None:
+        return moment
+    try:
+        return in_zone(moment, zone)
+    except ValueError:
+        return moment

@@ -12,7 +12,8 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any, NamedTuple, Self
 
-from sardonyx.model import DeadLetter, parse_time
+from sardonyx.inputs.given_times import localized, parse_given_time
+from sardonyx.model import DeadLetter
 
 __all__ = [
     "CONTENT_HEADERS",
@@ -47,7 +48,7 @@ HEADERS = (
 """All headers that `MessageReader` reads."""
 _OF_HTTP = frozenset((*CONTENT_HEADERS, "idempotency-key"))
 """Their names are case-insensitive."""
-_cached_time = lru_cache(maxsize=16)(parse_time)  # under load, many messages share a time
+_cached_time = lru_cache(maxsize=16)(parse_given_time)  # under load, many messages share a time
 
 
 class _Fields(NamedTuple):
@@ -151,6 +152,8 @@ class MessageReader:
     arrival_streams: Collection[str] = ()
     """The streams that store no time of a message. Their messages get none, so that a source knows that it cannot rely
     on the time to recognise a redelivery."""
+    time_zone: str | Mapping[str, str] | None = None
+    """`JoinSettings.time_zone`, for a header `timestamp` without a zone."""
 
     def read(
         self, body: bytes | str | None, headers: Mapping[str, str], name: str, *, key: bytes | None = None,
@@ -178,7 +181,7 @@ class MessageReader:
             ignored.append(DeadLetter("invalid_field", text))
             stream = None
 
-        timestamp = stated or sent
+        timestamp = localized(stated, self.time_zone, stream or self.stream) or sent
         # Sites and the prefilter repeat a time of the transport in `arrival-time`.
         is_of_transport = stated is None if arrival is None else timestamp == arrival
         if is_by_arrival or (is_of_transport and (stream or self.stream) in self.dated_streams):

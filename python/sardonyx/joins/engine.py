@@ -204,6 +204,10 @@ class JoinEngine:
             "time_zone to the zone of these documents, or to UTC"
         )
 
+    def keep_utc(self) -> None:
+        """Let the current joins read local times as UTC, to replay documents that were once joined that way."""
+        self._state.keep_utc(self.index)
+
     def used_streams(self) -> list[str]:
         """The named streams that have had a document."""
         return self._state.used_streams()

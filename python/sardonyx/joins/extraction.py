@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.inputs.given_times import forms_of
+from sardonyx.inputs.given_times import forms_of, localized
 from sardonyx.inputs.parsed import PARSED, parsed, trees_of
 from sardonyx.joins.declared_times import new_state
 from sardonyx.joins.output import JoinWarning, WarningLog
@@ -94,7 +94,8 @@ def stated_times(settings: BrokerSettings, documents: Sequence[Document]) -> dic
     >>> stated_times(settings, [Document("a", "<a/>", "shop"), Document("b", "<b at='2026-01-01'/>", "shop")])
     {1: 1767225600000000}
     """
-    times = {at: to_microseconds(each.timestamp) for at, each in enumerate(documents) if each.timestamp is not None}
+    given = (localized(each.timestamp, settings.joins.time_zone, each.stream) for each in documents)
+    times = {at: to_microseconds(moment) for at, moment in enumerate(given) if moment is not None}
     declared = settings.joins.timestamps or ()
     if unread := [at for at, each in enumerate(documents) if at not in times and each.stream in declared]:
         extractor = Extractor(settings.joins.for_core() | {"cost_limit": settings.limits.cost_limit})

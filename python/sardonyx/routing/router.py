@@ -14,6 +14,7 @@ from sardonyx.broker import Broker, QuietBroker, Routes
 from sardonyx.errors import DocumentError, GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.given_times import as_text
 from sardonyx.kafka.records import Headers, Record
 from sardonyx.model import DeadLetter, Document, GivenId, checked_ids
 from sardonyx.routing.answers import answers
@@ -355,7 +356,7 @@ class Router:
         headers = {
             "document-id": document.document_id,
             "stream": document.stream,
-            "timestamp": document.timestamp and document.timestamp.isoformat(),
+            "timestamp": document.timestamp and as_text(document.timestamp),
             "arrival-time": document.arrival and document.arrival.isoformat(),
             "root-site": tree,
             "source": arrival.source,

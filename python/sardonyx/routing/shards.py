@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sardonyx.broker import QuietBroker
+from sardonyx.inputs.given_times import as_text
 from sardonyx.kafka.records import Headers, Received, Record
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.records import Arrival, arrivals
@@ -123,7 +124,7 @@ class Handover:
         headers = {
             "document-id": document.document_id,
             "stream": document.stream,
-            "timestamp": document.timestamp and document.timestamp.isoformat(),
+            "timestamp": document.timestamp and as_text(document.timestamp),
             "arrival-time": document.arrival and document.arrival.isoformat(),
             "root-site": arrival.root or self.site,
             "source": arrival.source,

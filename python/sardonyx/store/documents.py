@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -19,6 +19,7 @@ from sardonyx._core import concatenated, json_texts
 from sardonyx.inputs.batch import DocumentBatch, DocumentList, as_batch
 from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns
 from sardonyx.inputs.encoding import as_bytes as as_bytes
+from sardonyx.inputs.given_times import forms_of
 from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
 from sardonyx.inputs.trimmed import forms
@@ -234,7 +235,17 @@ def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> 
         else:
             statement = _insert(dialect, rows)
         numbers.update(engines.execute(connection, statement, *values).fetchall())
+    _write_time_forms(connection, documents, numbers)
     return numbers
+
+
+def _write_time_forms(connection: sa.Connection, documents: Sequence[Document], numbers: Mapping[str, int]) -> None:
+    """Record how the timestamps of new documents were written, so that joins judge them alike in a replay."""
+    if (forms := forms_of([each.timestamp for each in documents])) is None:
+        return
+    by_id = {each.document_id: form for each, form in reversed(list(zip(documents, forms.to_pylist(), strict=True)))}
+    if rows := [{"written": number, "time_form": by_id[name]} for name, number in numbers.items() if by_id[name]]:
+        connection.execute(tables.document.update().where(tables.document.c.number == sa.bindparam("written")), rows)
 
 
 def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dict[str, int]:

@@ -32,6 +32,7 @@ COLUMNS = (
     *_sample["number", "document_id", "stream"],
     sa.null().label("timestamp"),
     sa.null().label("is_stamped"),
+    sa.null().label("time_form"),
     _sample.received_at,
     sa.func.length(_sample.payload).label("size"),
 )

@@ -10,6 +10,7 @@ use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyInt};
 use sardonyx_document::timestamps::{self, MOMENTS};
+use sardonyx_join::time::parse_instant;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The time of this machine.
@@ -37,12 +38,12 @@ pub(crate) fn parse_written_time(text: &str) -> PyResult<(i64, Option<i64>, bool
     Ok((written.local, written.zone, written.is_date))
 }
 
-/// [`parse_timestamp`] for a column; `None` if a text is no time.
+/// [`parse_timestamp`] for a column; `None` if a text is no time, or one that joins must judge by its form.
 #[pyfunction]
 pub(crate) fn parse_timestamps(texts: PyArrowType<ArrayData>) -> PyResult<Option<PyArrowType<ArrayData>>> {
     let texts = strings(&make_array(texts.0), "texts")?;
-    let times = texts.iter().map(|text| text.map(timestamps::parse_timestamp).transpose());
-    Ok(times.collect::<Result<Int64Array, _>>().ok().map(|times| PyArrowType(times.into_data())))
+    let times = texts.iter().map(|text| text.map_or(Some(None), |text| parse_instant(text).map(Some)));
+    Ok(times.collect::<Option<Int64Array>>().map(|times| PyArrowType(times.into_data())))
 }
 
 /// The arrivals of a batch, as Python gives them.

@@ -432,6 +432,11 @@ impl JoinState {
         work(py, || Ok(self.session.is_ambiguous_advance(index.subscriptions().joins(), time_us, is_local)))
     }
 
+    /// Lets the current stream sets read local times as UTC beside any other time.
+    fn keep_utc(&self, py: Python<'_>, index: &Index) {
+        py.detach(|| self.session.keep_utc(index.subscriptions().joins()));
+    }
+
     /// Lets the stream sets that keep UTC in another state do so here.
     fn keep_utc_like(&self, py: Python<'_>, other: &JoinState) {
         py.detach(|| self.session.keep_utc_like(&other.session));

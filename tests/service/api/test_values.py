@@ -1,7 +1,9 @@
 """The service shows the values that a draft cannot read, and reads event times in all their forms."""
 
 import json
+from datetime import UTC, datetime, timedelta
 
+import pytest
 from fastapi.testclient import TestClient
 
 
@@ -37,6 +39,20 @@ def test_a_backtest_counts_the_values_that_the_where_of_a_join_cannot_read(clien
     assert [(each["value"], each["path"], each["document"]) for each in examples] == [
         ("1,200", "/invoice/@sum", number)
     ]
+
+
+@pytest.mark.parametrize("count", [0, 1, 300])
+def test_a_recent_local_timestamp_is_refused_by_joins(client: TestClient, count: int) -> None:
+    """In the query, in a line, and in so many lines that they would be read as columns."""
+    query = "/a[@k->x] FOLLOWED BY{x = y, 1 h} /b[@k->y]"
+    assert client.put("/v1/subscriptions/j", json={"query": query, "language": "xscl"}).is_success
+    time = f"{datetime.now(UTC) - timedelta(hours=5):%FT%T}"
+    if count:
+        body = "\n".join(json.dumps({"payload": f"<a k='{key}'/>", "timestamp": time}) for key in range(count))
+        client.post("/v1/streams/s/documents", content=body, headers={"content-type": "application/jsonl"})
+    else:
+        client.post("/v1/streams/s/documents", params={"timestamp": time}, content="<a k='1'/>")
+    assert "has no time zone" in client.get("/v1/dead-letters").text
 
 
 def test_publishers_may_write_times_in_any_form(client: TestClient) -> None:

@@ -1,9 +1,13 @@
-"""Local times in the service: its operator is told when they are misread, or when their zone changes."""
+"""Local times in the service: they are refused while their zone is missing, and a new zone is reported."""
 
+from dataclasses import replace
 from datetime import timedelta
 
+import pytest
+
 from sardonyx import Document
-from tests.service.deadlines.conftest import GRACE, at
+from sardonyx.inputs.messages import MessageReader
+from tests.service.deadlines.conftest import GRACE, at, order, ship
 from tests.support.feeds import reported
 
 TIMESTAMPS = {"shop": "//@at", "depot": "//@at"}
@@ -35,12 +39,27 @@ def test_a_time_zone_makes_local_times_pair(past):
     assert (past.absent(), warnings_of(past)) == (["o2"], [])
 
 
-def test_an_assumed_utc_and_several_times_are_reported(past):
+def test_a_local_time_beside_zoned_times_and_several_times_are_refused(past):
     start(past)
     past.subscribe()
     several = f"<ship at='{at(6).isoformat()}'><order at='{at(7).isoformat()}'>2</order></ship>"
-    past.publish(local_order(1), zoned_ship(1, 5), Document("s2", several, "depot"))
-    assert warnings_of(past) == ["stream-warning assumed_utc", "stream-warning several_times"]
+    past.publish(zoned_ship(1, 5), local_order(1), Document("s2", several, "depot"))
+    assert [each.kind for each in past.account.dead_letters()] == ["timestamp"] * 2
+    assert warnings_of(past) == []
+
+
+@pytest.mark.parametrize("time_zone", [None, "-05:00"])
+def test_the_header_timestamp_is_judged_alike_after_a_crash(past, time_zone):
+    past.start(broker={"joins": {"time_zone": time_zone}})
+    past.subscribe()
+    past.publish(order(1))
+    reader = past.service.intake.message_reader(MessageReader(), "depot")
+    message = reader.read(b"", {"timestamp": f"{at(5) - timedelta(hours=5):%FT%T}"}, "s1").message
+    past.publish(replace(ship(1, 0), timestamp=message.timestamp))
+    past.crash()
+    past.start()
+    past.idle(300)
+    assert [each.uncertainty for each in past.told()] == ([] if time_zone else ["unread_input"])
 
 
 def test_a_new_zone_for_a_running_join_is_reported(past):

@@ -31,20 +31,29 @@ def test_dates_without_separators_and_milliseconds(spark: SparkSession, kind: st
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
-def test_seconds_that_look_like_dates_get_a_warning(spark: SparkSession, caplog, joins_on) -> None:
-    frame = spark.createDataFrame([("1", "<on k='1'/>", 260504)], "id string, xml string, at bigint")
-    join(frame, [SOON], payload="xml", document_id="id", timestamp="at", joins_on=joins_on)
-    assert caplog.text.count("the event time 260504 counts as seconds") == 1
+def test_ambiguous_values_of_a_column_are_refused_and_mark_absences(spark: SparkSession, joins_on) -> None:
+    replies = {"1": "260504", "2": "soon", "3": "2026-05-04", "4": None}
+    rows = [(f"on{key}", f"<on k='{key}'/>", "2026-05-04T14:00:00Z") for key in "12345"]
+    rows += [(f"off{key}", f"<off k='{key}'/>", time) for key, time in replies.items()]
+    frame = spark.createDataFrame(rows, "id string, xml string, at string")
+    columns = {"payload": "xml", "document_id": "id", "timestamp": "at"}
+    options = {"joins": JoinSettings(time_zone="UTC"), "until": datetime.fromisoformat("2026-05-05")}
+    found = join(frame, [Subscription("j", UNANSWERED, "xscl")], **columns, **options, joins_on=joins_on).collect()
+    marks = {row.document_id: row.uncertainty for row in found if row.error is None}
+    assert marks == dict.fromkeys(["on1", "on2", "on3", "on4"], "unread_input") | {"on5": None}
+    letters = sorted((row.document_id, row.error.kind) for row in found if row.error is not None)
+    assert letters == [(name, "timestamp") for name in ("off1", "off2", "off4", "on3")]
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
 @pytest.mark.parametrize("time_zone", [None, "America/Chicago"])
-def test_local_times_pair_in_their_zone_or_get_one_warning(spark: SparkSession, caplog, joins_on, time_zone) -> None:
+def test_local_times_pair_in_their_zone_or_are_refused(spark: SparkSession, joins_on, time_zone) -> None:
     rows = [("on", "<on k='1' at='20260504090000'/>"), ("off", "<off k='1' at='20260504090100-0500'/>")]
     frame = spark.createDataFrame(rows, "id string, xml string").coalesce(1)
     joins = JoinSettings(timestamps={"lab": "/*/@at"}, time_zone=time_zone)
     found = join(frame, [SOON], payload="xml", document_id="id", stream=lit("lab"), joins=joins, joins_on=joins_on)
-    assert (found.count(), caplog.text.count("has no time zone")) == ((1, 0) if time_zone else (0, 1))
+    (row,) = found.collect()
+    assert (row.document_id, row.error and row.error.kind) == (("off", None) if time_zone else ("on", "timestamp"))
 
 
 def test_a_table_without_a_time_is_refused(spark: SparkSession) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Mapping
 from itertools import islice
 from typing import Any
 
@@ -16,7 +16,8 @@ from pydantic_core import SchemaValidator, core_schema, from_json
 from sardonyx._core import json_lines, parse_timestamps
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.encoding import PLAIN_UTF8
-from sardonyx.model import Document, parse_time
+from sardonyx.inputs.given_times import localized, parse_given_time
+from sardonyx.model import Document
 from sardonyx.service.problems import Problem
 
 __all__ = ["MEDIA_TYPES", "count_lines", "read_columns", "read_lines"]
@@ -56,7 +57,7 @@ def count_lines(body: bytes, limit: int) -> int:
 def read_columns(
     body: bytes, stream: str, most_lines: int, document_bytes: int = _LONG_BYTES
 ) -> DocumentColumns | None:
-    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line may be wrong.
+    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line or its time is doubtful.
 
     An unusual line has a null payload, and is left to `read_lines`.
     """
@@ -75,7 +76,13 @@ def read_columns(
     return DocumentColumns(pc.if_else(pc.equal(ids, ""), None, ids), payloads, times_us, stream)
 
 
-def read_lines(body: bytes, stream: str, document_bytes: int, rows: Container[int] | None = None) -> Iterator[Document]:
+def read_lines(
+    body: bytes,
+    stream: str,
+    document_bytes: int,
+    rows: Container[int] | None = None,
+    time_zone: str | Mapping[str, str] | None = None,
+) -> Iterator[Document]:
     """A document for each non-blank line, or only for some `rows`. A missing id is empty. Raises `Problem`."""
     for start, end in (span for row, span in enumerate(_spans(body)) if rows is None or row in rows):
         try:
@@ -89,7 +96,8 @@ def read_lines(body: bytes, stream: str, document_bytes: int, rows: Container[in
                 raise ValueError(f"unknown field {next(iter(fields))[:100]!r}{_ADVICE}")
             if payload is None and not name:
                 raise KeyError
-            yield Document(name or "", payload, stream, None if moment is None else parse_time(str(moment)))
+            timestamp = None if moment is None else localized(parse_given_time(str(moment)), time_zone, stream)
+            yield Document(name or "", payload, stream, timestamp)
         except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
             reason = f"`payload` is missing{_ADVICE}" if isinstance(error, KeyError) else str(error)
             number = body.count(b"\n", 0, start) + 1

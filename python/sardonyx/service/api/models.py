@@ -10,7 +10,8 @@ from fastapi import Query
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, NonNegativeFloat, PositiveFloat
 
 from sardonyx.errors import InvalidFieldError
-from sardonyx.model import Language, Subscription, parse_time
+from sardonyx.inputs.given_times import parse_given_time
+from sardonyx.model import Language, Subscription
 from sardonyx.service.delivery.timed import outage_fields
 from sardonyx.service.joins import OpenDeadlines
 from sardonyx.store import Delivery
@@ -20,7 +21,7 @@ from sardonyx.store.records import StoredSubscription
 
 def _time(given: object) -> datetime:
     try:
-        return parse_time(str(given))
+        return parse_given_time(str(given))
     except ValueError as error:
         if str(error).endswith("of the years 1 to 9999"):
             # The request is well-formed, so this is not a validation error.

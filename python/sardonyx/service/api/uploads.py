@@ -22,6 +22,7 @@ from sardonyx.inputs.bodies import content_runs, decoded, is_packed
 from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.given_times import forms_of, localized
 from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document, to_microseconds
@@ -64,7 +65,8 @@ class Upload:
         self._request = request
         self.stream = stream
         self._document_id = document_id
-        self._timestamp = timestamp
+        self._time_zone = service.settings.broker.joins.time_zone
+        self._timestamp = localized(timestamp, self._time_zone, stream)
         self._record = None if record is None else check_record(record)
         self.is_lines = document_id is None and record is None and media_type(request) in lines.MEDIA_TYPES
         self._start, self._has_more = b"", True
@@ -184,7 +186,7 @@ class Upload:
                 return chain(kept, [run], runs)
             kept.append(run)
             self._check_count(count := count + len(run.payloads))
-        if count < FEW_DOCUMENTS:
+        if count < FEW_DOCUMENTS or forms_of([self._timestamp]) is not None:  # columns hold only instants
             return kept
         payloads = pa.concat_arrays([each.payloads.cast(pa.large_binary()) for each in kept])
         time_us = pa.scalar(self._timestamp and to_microseconds(self._timestamp), pa.int64())
@@ -263,7 +265,7 @@ class Upload:
     def _lines(self, body: bytes) -> Iterator[Document]:
         settings = self._service.settings
         self._check_count(lines.count_lines(body, settings.limits.request_documents))
-        return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes)
+        return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes, None, self._time_zone)
 
     def _message(self, body: bytes) -> Message:
         """The gate has decoded the `Content-Encoding`. JSON lines are UTF-8."""

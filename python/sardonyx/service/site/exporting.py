@@ -7,6 +7,7 @@ import time
 from collections.abc import AsyncGenerator, Sequence
 from datetime import timedelta
 
+from sardonyx.inputs.given_times import as_text
 from sardonyx.joins.undated import ArrivalClock, is_undated
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException, TopicPartition
@@ -93,7 +94,7 @@ class Exporter(KafkaLink):
         moment = document.timestamp
         if is_undated(document, self._stages.settings.broker.joins):  # those of one request share their arrival
             moment = from_microseconds(self._arrivals.stamp(to_microseconds(document.arrival)))
-        headers = {"stream": document.stream, "timestamp": moment and moment.isoformat()}
+        headers = {"stream": document.stream, "timestamp": moment and as_text(moment)}
         headers[SERVICE] = mark(self._stages.identity, document.arrival)
         assert isinstance(document.payload, bytes)
         said = [(name, text.encode()) for name, text in headers.items() if text]

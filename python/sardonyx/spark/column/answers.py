@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.given_times import TimeForm, form_of
 from sardonyx.inputs.rows import not_utf8
 from sardonyx.model import to_microseconds
 from sardonyx.spark.column.compressed import unpacked
@@ -97,21 +98,31 @@ def _ask_without(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> Tabl
 
 
 def _with_times(documents: pa.RecordBatch) -> pa.RecordBatch:
-    """Read the texts in `undated` into the preceding column. Afterwards `undated` says why a text is unreadable."""
+    """Read the texts in `undated` into the preceding column. Afterwards `undated` says why a text is unreadable.
+
+    A further column, `time_form`, has the `TimeForm` of each time.
+    """
     names = documents.schema.names
     if "undated" not in names or documents.column("undated").null_count == documents.num_rows:
         return documents
     name = names[names.index("undated") - 1]
     times = documents.column(name).to_pylist()
     faults: list[str | None] = [None] * len(times)
+    forms = [TimeForm.INSTANT] * len(times)
     for row, text in enumerate(documents.column("undated").cast(pa.large_binary()).to_pylist()):
         if text is not None:
             try:
-                times[row] = to_microseconds(read_time(text))
+                moment = read_time(text)
             except ValueError as error:
                 faults[row] = f"in the {name} column, {error}"
+                times[row] = 0
+                forms[row] = TimeForm.UNREADABLE
+            else:
+                times[row] = to_microseconds(moment)
+                forms[row] = form_of(moment)
     dated = documents.set_column(names.index(name), name, pa.array(times, pa.int64()))
-    return dated.set_column(names.index("undated"), "undated", pa.array(faults, pa.string()))
+    dated = dated.set_column(names.index("undated"), "undated", pa.array(faults, pa.string()))
+    return dated.append_column("time_form", pa.array(forms, pa.uint8()))
 
 
 def _unreadable(documents: pa.RecordBatch) -> _Reasons:
@@ -119,7 +130,8 @@ def _unreadable(documents: pa.RecordBatch) -> _Reasons:
     reasons: _Reasons = {}
     if "document_id" not in documents.schema.names:
         return reasons
-    if "undated" in documents.schema.names:
+    # A document with an unreadable timestamp goes to the joins all the same, to mark absences.
+    if "undated" in documents.schema.names and "timestamp" not in documents.schema.names:
         faults = documents.column("undated")
         for row in np.flatnonzero(faults.is_valid()).tolist():
             reasons[row] = ("timestamp", faults[row].as_py())

@@ -17,6 +17,7 @@ from pyspark.sql.types import StructType
 from sardonyx import _core
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldTally
+from sardonyx.inputs.given_times import TimeForm
 from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.extraction import Extractor
 from sardonyx.joins.undated import are_undated
@@ -267,10 +268,15 @@ class WitnessTask:
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
             payloads, ids, streams = (documents.column(name) for name in ("payload", "document_id", "stream"))
             times = self._timestamps(documents)
+            forms = self._time_forms(documents)
             (witnesses, errors), _, repairs = repairer.answer(
-                payloads, lambda column: extractor.witnesses(joins, column, ids, times, streams)
+                payloads, lambda column: extractor.witnesses(joins, column, ids, times, streams, time_forms=forms)
             )
             repairer.count(repairs, ids)
+            if (faults := documents.column("undated")).null_count < len(faults):
+                rows = pc.indices_nonzero(faults.is_valid())
+                letters = {"document": rows, "kind": pa.repeat("timestamp", len(rows)), "message": faults.drop_null()}
+                errors = with_errors(errors, pa.record_batch(letters))
             return (witnesses, errors) if self.has_arrival else self._only_dated(documents, witnesses, errors)
 
         yield from answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask)
@@ -279,15 +285,25 @@ class WitnessTask:
     def _only_dated(
         self, documents: pa.RecordBatch, witnesses: pa.RecordBatch, errors: pa.RecordBatch
     ) -> tuple[pa.RecordBatch, pa.RecordBatch]:
-        """The core's tables without the undated documents, and with an error for each of these that a join reads."""
-        is_undated = are_undated(documents, self.state["timestamps"]).take(witnesses["document"])
+        """The core's tables for files and tables: an undated document only marks absences, if a join reads it."""
+        is_undated = are_undated(documents, self.state["timestamps"])
         if not is_undated.true_count:
             return witnesses, errors
-        undated = witnesses.filter(is_undated)
-        rows = undated["document"].filter(pc.greater(pc.binary_length(undated["witnesses"]), _NO_WITNESS_BYTES))
-        reasons = {"kind": pa.repeat("timestamp", len(rows)), "message": pa.repeat(_NO_TIME, len(rows))}
-        letters = pa.record_batch({"document": rows, **reasons})
-        return witnesses.filter(pc.invert(is_undated)), with_errors(errors, letters)
+        has_witnesses = pc.greater(pc.binary_length(witnesses["witnesses"]), _NO_WITNESS_BYTES)
+        is_kept = pc.or_(has_witnesses, pc.invert(is_undated.take(witnesses["document"])))
+        is_refused = pc.and_(is_undated.take(errors["document"]), pc.equal(errors["kind"], "timestamp"))
+        messages = pc.if_else(is_refused, _NO_TIME, errors["message"]).cast(errors["message"].type)
+        position = errors.schema.get_field_index("message")
+        return witnesses.filter(is_kept), errors.set_column(position, errors.schema.field(position), messages)
+
+    def _time_forms(self, documents: pa.RecordBatch) -> pa.Array | None:
+        """Without an arrival, the core refuses an undated document as it does one that an XPath has missed."""
+        forms = documents.column("time_form") if "time_form" in documents.schema.names else None
+        if self.has_arrival:
+            return forms
+        others = pa.scalar(TimeForm.INSTANT, pa.uint8()) if forms is None else forms
+        refused = pa.scalar(TimeForm.MISDIRECTED, pa.uint8())
+        return pc.if_else(are_undated(documents, self.state["timestamps"]), refused, others)
 
     def _timestamps(self, documents: pa.RecordBatch) -> pa.Array:
         """Given, or null where the document itself says it, or when it arrived."""

@@ -10,7 +10,7 @@ from pyspark.sql import Column
 from pyspark.sql import functions as sf
 
 from sardonyx.errors import SettingsError
-from sardonyx.model import parse_time
+from sardonyx.inputs.given_times import in_zone, is_local, parse_given_time
 from sardonyx.spark.portability import try_timestamp
 from sardonyx.system.time_zones import time_zone
 
@@ -18,6 +18,8 @@ __all__ = ["read_time", "time_columns", "zone_of_session"]
 
 _LOCAL_TIME = r"^\s*\d{4}-\d\d?-\d\d?([ T][\d:.]*)?\s*$"
 """The texts without a zone that Spark can cast, and that it would read in the session's zone."""
+_DATE = r"^\s*\d{4}-\d\d?-\d\d?\s*$"
+"""Joins must know that these had no time of day."""
 _JAVA_OFFSET = re.compile(r"(?:GMT|UTC?)?([+-])(\d\d?):?(\d\d)?")
 
 
@@ -29,7 +31,7 @@ def time_columns(time: Column, zone: Column | None = None, session_zone: str | N
     """
     kind, text = sf.typeof(time), time.cast("string")
     # Spark would take every whole number for seconds, also 20260504 and milliseconds. The task reads those.
-    is_for_task = kind.isin("int", "bigint")
+    is_for_task = kind.isin("int", "bigint", "date") | ((kind == "string") & text.rlike(_DATE))
     task_zone = sf.current_timezone() if session_zone is None else sf.lit(session_zone)
     if zone is not None:
         is_for_task |= zone.isNotNull() & (kind != "timestamp") & text.rlike(_LOCAL_TIME)
@@ -38,12 +40,14 @@ def time_columns(time: Column, zone: Column | None = None, session_zone: str | N
     return time_us, sf.when(time_us.isNull(), sf.concat(task_zone, sf.lit(" "), text))
 
 
+@lru_cache(1024)  # a column of dates has few values
 def read_time(value: bytes) -> datetime:
     """The time in a value of the second of `time_columns`: a zone, a space and a text. Raises `ValueError`."""
     name, _, text = value.decode(errors="replace").partition(" ")
+    time = parse_given_time(text)
     if (zone := zone_of_session(name)) is not None:
-        return parse_time(text, zone=zone)
-    if (time := parse_time(text, zone="+00:00")) != parse_time(text, zone="+01:00"):
+        return in_zone(time, zone)
+    if is_local(time):
         raise ValueError(
             f"{text[:100]!r} has no zone, and the session's zone {name!r} is unknown outside Java: set "
             "spark.sql.session.timeZone to a name such as America/Chicago"

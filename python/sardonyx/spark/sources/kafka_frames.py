@@ -95,7 +95,10 @@ def headers_of(records: DataFrame, *, with_times: bool) -> Column:
 def read_task(default_stream: str | None, joins: JoinSettings, limits: Limits) -> ReadTask:
     """The task that reads keys and headers for Spark's own matching and joins."""
     dated = frozenset(joins.timestamps or ())
-    return ReadTask(MessageReader(default_stream, dated, refuses_unreadable_time=False, empty_fault=None), limits)
+    reader = MessageReader(
+        default_stream, dated, refuses_unreadable_time=False, empty_fault=None, time_zone=joins.time_zone
+    )
+    return ReadTask(reader, limits)
 
 
 def transport_time(joins: JoinSettings) -> Column:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import heapq
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import chain, takewhile
 from operator import attrgetter
 from typing import Any
 
 import sqlalchemy as sa
 
+from sardonyx.inputs.given_times import TimeForm, with_form
 from sardonyx.model import Document, Stamp, from_microseconds, to_microseconds
 from sardonyx.store import Store, samples, tables
 from sardonyx.store.reading.by_subscription import by_subscription
@@ -160,6 +161,8 @@ def _numbered(row: sa.Row[Any]) -> tuple[int, Document]:
 def timestamp_of(row: Any) -> datetime | None:
     """The timestamp in the row of a document or sample, as joins must get it."""
     timestamp: datetime | None = row.timestamp
+    if timestamp and row.time_form:
+        return with_form(timestamp.astimezone(UTC), TimeForm(row.time_form))
     return Stamp.at(to_microseconds(timestamp)) if timestamp and row.is_stamped else timestamp
 
 

@@ -27,13 +27,15 @@ document = Table(
     Column("received_at", MOMENT, nullable=False, server_default=NOW),
     Column("payload", LargeBinary, nullable=False),
     Column("is_stamped", Boolean),
+    Column("time_form", Integer),
     UniqueConstraint("stream", "document_id"),
     Index(None, "stream", "number"),
     sqlite_autoincrement=True,
 )
 """The documents, their bytes as received. A document of no stream has the empty one.
 
-`is_stamped` is true if the `timestamp` is only the arrival of an undated document, and otherwise null."""
+`is_stamped` is true if the `timestamp` is only the arrival of an undated document, and otherwise null.
+`time_form` is the `TimeForm` of a given `timestamp`, or null for an instant."""
 
 document_alias = Table(
     "sardonyx_document_alias",

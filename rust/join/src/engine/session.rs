@@ -321,6 +321,14 @@ impl Session {
         })
     }
 
+    /// Lets the current stream sets read local times as UTC, as if they had been restored without their forms.
+    pub fn keep_utc(&self, joins: &Joins) {
+        let mut engine = self.lock();
+        for (set, _) in joins.snapshot().stream_sets().sorted() {
+            engine.state.watermarks.forms.keep_utc(set);
+        }
+    }
+
     /// Lets the stream sets that keep UTC in another session do so here, where their joins are rebuilt.
     pub fn keep_utc_like(&self, other: &Session) {
         let sets = other.lock().state.watermarks.forms.sets_keeping_utc();

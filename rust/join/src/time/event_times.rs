@@ -67,6 +67,7 @@ impl EventTime {
                     fault: local.fault.map(quoted),
                 }
             }
+            TimeForm::ZonedDate => EventTime::new(time, TimeForm::Date),
             TimeForm::Count => EventTime::count(time),
             TimeForm::Unreadable => EventTime::unreadable(None),
             TimeForm::Misdirected => EventTime { time, form: TimeForm::Instant, fault: Some(MISDIRECTED.into()) },
@@ -96,6 +97,11 @@ impl EventTime {
 const MISDIRECTED: &str = "the document has no timestamp, and JoinSettings.timestamps has no XPath for its stream, but \
     one for a stream that no join names and that has had no document. Give the document that stream, or write \
     Broker(timestamp=XPATH) for all streams. If you mean its arrival, give it the timestamp datetime.now(UTC)";
+
+/// Reads a text that is a time with a zone, or a large count since 1970.
+pub fn parse_instant(text: &str) -> Option<i64> {
+    Some(EventTime::parse(text, None)).filter(|read| read.form == TimeForm::Instant).map(|read| read.time)
+}
 
 fn is_day_with_fraction(time: i64) -> bool {
     time % SECOND_US != 0 && DAY_NUMBERS.contains(&(time / SECOND_US))

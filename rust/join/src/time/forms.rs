@@ -13,7 +13,8 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::collections::BTreeMap;
 
-/// How the time of a document was written. Witnesses store these numbers, and `inputs/given_times.py` has the first six.
+/// How the time of a document was written. Witnesses store these numbers, and `inputs/given_times.py` has those
+/// that may be given with a timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimeForm {
     /// An arrival, or a time with a zone, which may come from the setting `time_zone`.
@@ -41,10 +42,12 @@ pub enum TimeForm {
     /// The form was not recorded, so local times have counted as UTC.
     #[default]
     Unrecorded = 11,
+    /// A given [`TimeForm::Date`] to which the runner has applied a zone.
+    ZonedDate = 12,
 }
 
 impl TimeForm {
-    const ALL: [TimeForm; 12] = [
+    const ALL: [TimeForm; 13] = [
         TimeForm::Instant,
         TimeForm::Local,
         TimeForm::Date,
@@ -57,6 +60,7 @@ impl TimeForm {
         TimeForm::Unplaced,
         TimeForm::Ahead,
         TimeForm::Unrecorded,
+        TimeForm::ZonedDate,
     ];
 
     /// The form with a number.

@@ -87,6 +87,7 @@ pub(crate) mod timestamps;
 pub(crate) mod waiting;
 pub mod watermarks;
 
+pub use event_times::parse_instant;
 pub(crate) use queues::StreamSetQueues;
 pub(crate) use sardonyx_document::timestamps::MOMENTS;
 pub use timestamp_paths::TimestampPaths;

@@ -1,4 +1,4 @@
-"""Which timestamps are only arrivals, the clocks of streams, and the `lateness` of the log of joins."""
+"""Which timestamps are only arrivals or have no zone, the clocks of streams, and the `lateness` of the log of joins."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -14,6 +14,7 @@ _NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 def upgrade() -> None:
     """Add the column and the tables, and describe the stored documents in them."""
     _mark_stamps()
+    op.add_column("document", sa.Column("time_form", sa.Integer))
     _end_earlier_releases(op.get_bind())
     _add_stream_clocks()
 
