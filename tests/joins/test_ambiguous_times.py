@@ -219,11 +219,19 @@ def test_a_date_beside_a_time_pairs_where_the_window_decides(publish, query, tim
 
 
 def test_the_real_clock_waits_for_replies_that_are_out_of_order():
-    broker = joining(lateness="1 min")
+    broker = joining()
     broker.publish(event("sent", from_now(hours=-1, seconds=-20).isoformat()))
     assert len(broker.advance()) == 0
     assert not broker.publish(event("ack", from_now(seconds=-30).isoformat())).dead_letters
     assert marks(broker) == {}
+
+
+@pytest.mark.parametrize(("grace", "count"), [("10 min", 0), (0, 1)])
+def test_the_real_clock_waits_only_for_grace_if_documents_are_undated(grace, count):
+    settings = BrokerSettings(joins=JoinSettings(grace=grace))
+    broker = joining(UNANSWERED.replace("1 h", "1 us"), timestamp=None, settings=settings)
+    broker.publish("<sent id='1'/>")
+    assert len(broker.advance()) == count
 
 
 def test_the_real_clock_fires_what_is_overdue():

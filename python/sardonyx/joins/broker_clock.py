@@ -43,14 +43,14 @@ class BrokerClock:
 
     def checked(self, arrived: Arrived) -> Arrived:
         """Note documents that are about to be joined. Joins refuse those that a declared XPath was meant for."""
-        if not isinstance(arrived.arrivals_us, pa.Array):
-            return arrived
-        is_undated = pc.equal(arrived.timestamps_us, arrived.arrivals_us).fill_null(False)
-        if not is_undated.true_count:
+        is_undated = arrived.undated
+        if not (is_undated if isinstance(is_undated, bool) else is_undated.true_count):
             return arrived
         self._has_undated = True
         if not self._settings.timestamps:
             return arrived
+        if isinstance(is_undated, bool):
+            is_undated = pa.repeat(True, len(arrived.ids))
         streams = pa.nulls(len(is_undated), pa.string()) if arrived.streams is None else arrived.streams
         unused = self._settings.timestamps.keys() - {*self._engine.used_streams(), *streams.unique().to_pylist()}
         undated_streams = streams.filter(is_undated).unique().to_pylist() if unused else []
@@ -88,7 +88,7 @@ class BrokerClock:
         now_us = self._engine.time_to_advance_us(from_microseconds(wall_us)) + self._arrivals.offset_us
         delays_us = {
             # A document with the date of today may come until the day ends.
-            each.stream_set_id: microseconds(self._settings.lateness) + (_DAY_US if each.has_only_dates else 0)
+            each.stream_set_id: each.lateness_us + (_DAY_US if each.has_only_dates else 0)
             for each in self._engine.stream_sets()
         }
         latest_us = now_us - microseconds(self._settings.grace)

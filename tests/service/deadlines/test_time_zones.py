@@ -59,7 +59,7 @@ def test_the_header_timestamp_is_judged_alike_after_a_crash(past, time_zone):
     past.crash()
     past.start()
     past.idle(300)
-    assert [each.uncertainty for each in past.told()] == ([] if time_zone else ["unread_input"])
+    assert [each.details.uncertainty for each in past.told()] == ([] if time_zone else ["unread_input"])
 
 
 def test_a_new_zone_for_a_running_join_is_reported(past):

@@ -29,6 +29,8 @@ class Period(NamedTuple):
     """Whose deadlines a document has fired: those of the joins whose time it moves, or that may read it, or of all."""
     dated: Collection[str] = ()
     """The dated streams, if undated documents have moved their watermarks too."""
+    keeps_utc: bool = False
+    """Whether local times have counted as UTC beside any other time."""
 
 
 def load(store: Store, settings: JoinSettings) -> list[Period]:
@@ -46,7 +48,7 @@ def load(store: Store, settings: JoinSettings) -> list[Period]:
     ]
     if rows and rows[0].number == _MIGRATED:
         dated = {name for name, is_dated in uptime.load_dated(store).items() if is_dated}
-        periods[0] = periods[0]._replace(fired="readers", dated=dated.union(settings.timestamps or ()))
+        periods[0] = periods[0]._replace(fired="readers", keeps_utc=True, dated=dated.union(settings.timestamps or ()))
         if last_with_single_watermark:
             periods.insert(0, periods[0]._replace(last_document=last_with_single_watermark, fired="all"))
     return [*periods, Period(_ENDLESS, _ENDLESS, microseconds(settings.lateness))]

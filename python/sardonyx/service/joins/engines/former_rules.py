@@ -18,6 +18,8 @@ __all__ = ["join_as_logged"]
 def join_as_logged(engine: JoinEngine, arrived: Arrived, period: Period, threads: int) -> JoinOutput:
     """Join documents of a period. The engine keeps that period's lateness."""
     engine.set_lateness(period.lateness_us)
+    if period.keeps_utc:
+        engine.keep_utc()
     if period.fired == "followers":
         return engine.join(arrived, threads=threads)
     before_us = engine.clock_us
