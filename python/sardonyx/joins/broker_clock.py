@@ -40,20 +40,24 @@ class BrokerClock:
         self._advancing = threading.Lock()
         self._advanced_us = _FIRST_US
         self._has_undated = False
+        self._unused_streams = frozenset(settings.timestamps or ())
+        """The streams of `timestamps` for which this process has been given no document."""
 
     def checked(self, arrived: Arrived) -> Arrived:
         """Note documents that are about to be joined. Joins refuse those that a declared XPath was meant for."""
+        if self._unused_streams and arrived.streams is not None:
+            self._unused_streams -= set(arrived.streams.unique().to_pylist())
         is_undated = arrived.undated
         if not (is_undated if isinstance(is_undated, bool) else is_undated.true_count):
             return arrived
         self._has_undated = True
-        if not self._settings.timestamps:
+        unused = self._unused_streams and self._unused_streams.difference(self._engine.used_streams())
+        if not unused:
             return arrived
         if isinstance(is_undated, bool):
             is_undated = pa.repeat(True, len(arrived.ids))
         streams = pa.nulls(len(is_undated), pa.string()) if arrived.streams is None else arrived.streams
-        unused = self._settings.timestamps.keys() - {*self._engine.used_streams(), *streams.unique().to_pylist()}
-        undated_streams = streams.filter(is_undated).unique().to_pylist() if unused else []
+        undated_streams = streams.filter(is_undated).unique().to_pylist()
         misdirected = [stream for stream in undated_streams if is_meant_for(unused, stream, self._engine.index)]
         if not misdirected:
             return arrived

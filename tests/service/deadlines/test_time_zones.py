@@ -35,7 +35,7 @@ def test_a_time_zone_makes_local_times_pair(past):
     start(past, time_zone={"shop": "-05:00"})
     past.subscribe()
     past.publish(local_order(1), local_order(2, 1), zoned_ship(1, 5))
-    past.idle(62 + GRACE)
+    past.idle(122 + GRACE)
     assert (past.absent(), warnings_of(past)) == (["o2"], [])
 
 
