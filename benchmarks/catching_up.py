@@ -26,7 +26,7 @@ from sardonyx.store.scope import Tenant
 
 __all__ = ["run"]
 
-_QUERY = "bills/invoice[id->a] NOT FOLLOWED BY{a = b, 0 s TO 30 min} bank/payment[@ref->b]"
+_QUERY = "bills/invoice[id->a] NOT FOLLOWED BY{a = b, 30 min} bank/payment[@ref->b]"
 _LINES = "".join(f"<line><item>Item {number}</item><price>{number}.50</price></line>" for number in range(160))
 _START, _STEP = datetime(2025, 1, 1, tzinfo=UTC), timedelta(seconds=24)
 _UNPAID = 100

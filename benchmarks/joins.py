@@ -335,7 +335,7 @@ def _query_as_in_paper(chance: random.Random) -> str:
     left, right = sorted(chance.sample(leaves, count)), chance.sample(leaves, count)
     equalities = " AND ".join(f"a{one} = b{other}" for one, other in zip(left, right, strict=True))
     first, second = ("".join(f"[l{n}->{name}{n}]" for n in sorted(used)) for name, used in (("a", left), ("b", right)))
-    return f"/r{first} FOLLOWED BY{{{equalities}, INF}} /r{second}"
+    return f"/r{first} FOLLOWED BY{{{equalities}, 1 us TO INF}} /r{second}"
 
 
 def _pairs_in_turns(queries: Sequence[str], pairs: int) -> Iterator[tuple[dict[str, float], int]]:

@@ -16,7 +16,7 @@ from sardonyx.relational.joins.reference import JoinQuery
 
 __all__ = ["Witnesses"]
 
-_QUERY = re.compile(r"/(?P<root>\w+)(?P<left>\S+) (?P<operator>FOLLOWED BY|JOIN)\{(?P<equalities>.+), (?P<window>INF|\d+ s)\} /\w+(?P<right>\S+)")  # fmt: skip # noqa: E501
+_QUERY = re.compile(r"/(?P<root>\w+)(?P<left>\S+) (?P<operator>FOLLOWED BY|JOIN)\{(?P<equalities>.+), (?:1 us TO )?(?P<window>INF|\d+ s)\} /\w+(?P<right>\S+)")  # fmt: skip # noqa: E501
 _CONDITION = re.compile(r"\[(?:(?P<above>\w+)(?P<several>(?:\[[^]]+\])+)|(?P<one>[^][]+))\]")
 _LEAF = re.compile(r"([\w/]+)->(\w+)")
 _EQUALITY = re.compile(r"(a\d+) = (b\d+)")

@@ -25,13 +25,13 @@ def test_an_early_payment_counts_and_a_saved_rule_keeps_its_query(site):
     assert "within 5 days or up to 5 days before" in form.text()
     assert "must be 0 or more" in copy(form).send(earlier="-1").text()
     following = Form(user, "/alerts/new?kind=absence&stream=payments").send(reply_stream="payments")
-    assert "0 s TO 5 d" in following.send(**UNPAID | {"key": "invoice"}).query
+    assert ", 5 d}" in following.send(**UNPAID | {"key": "invoice"}).query
     tenant = site.tenant("acme", ["invoices", "payments"])  # whose windows may last 7 days
     Form(tenant, "/alerts/new?kind=absence&stream=invoices").send(reply_stream="payments").save(**UNPAID)
     for name, earlier, window in (
         ("new", "", "-5 d TO 5 d"),
         ("long", "9", "-9 d TO 5 d"),
-        ("released", "0", "0 s TO 5 d"),
+        ("released", "0", ", 5 d}"),
     ):
         copy(form).save(name=name, earlier=earlier)
         Form(user, f"/alerts/new?alert={name}").save()

@@ -205,7 +205,7 @@ def test_a_saved_rule_keeps_its_query_and_its_page_offers_the_wider_rule(site):
     user = site.start()
     name = f"{SUPPLIER}cac:PartyLegalEntity/cbc:RegistrationName"
     in_euros = "[@currencyID[normalize-space() = 'EUR']]"
-    link = "NOT FOLLOWED BY{normalize-space(request) = normalize-space(reply), 0 s TO 1 d}"
+    link = "NOT FOLLOWED BY{normalize-space(request) = normalize-space(reply), 1 d}"
     released = {
         "large": (f"/ubl:Invoice/{AMOUNT}[. > 1000]{in_euros}", "or credit note whose Amount is above 1,000 EUR"),
         "total": (

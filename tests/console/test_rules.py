@@ -160,7 +160,7 @@ def test_a_missing_reply_and_a_total(site, is_tenant):  # noqa: F811
     assert [each["documents"] for each in user.get(f"/v1/subscriptions/{name}")["deadlines"]["pending"]][-1:] == [
         ["o4"]
     ]
-    assert "0 s TO 1.5 h" in user.get(f"/v1/subscriptions/{name}")["query"]
+    assert ", 1.5 h}" in user.get(f"/v1/subscriptions/{name}")["query"]
 
     total = {"summand": "ns:line/ns:price", "key": "ns:line/ns:sku", "threshold": "1000"}
     form = Form(user, "/alerts/new?kind=total&document=1").send(**total)

@@ -56,7 +56,7 @@ def restarted(broker: Broker, folder: Path) -> Broker:
 
 @pytest.mark.parametrize(
     ("gap", "is_absent"),
-    [(-1, True), (0, True), (TICK, False), (5, False), (10, False), (10 + TICK, True), (None, True)],
+    [(-1, True), (-TICK, True), (0, False), (TICK, False), (5, False), (10, False), (10 + TICK, True), (None, True)],
 )
 @pytest.mark.parametrize("is_reversed", [False, True])
 def test_an_absence_is_the_lack_of_a_partner_in_the_window(

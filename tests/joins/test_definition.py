@@ -79,7 +79,7 @@ def pairs(query: Query, *batches: list[Message], lateness_us: int = 0) -> list[t
 
 
 def test_ends_of_windows() -> None:
-    """FOLLOWED BY: 0 < t2 - t1 <= T; JOIN: |t1 - t2| <= T."""
+    """FOLLOWED BY: 0 <= t2 - t1 <= T; JOIN: |t1 - t2| <= T."""
     messages = [order("o", 10 * S)] + [
         ship(name, 10 * S + after)
         for name, after in {
@@ -92,11 +92,11 @@ def test_ends_of_windows() -> None:
         }.items()
     ]
     followed = Query((ORDER, SHIP), (join("FOLLOWED BY", 10 * S),))
-    assert pairs(followed, messages) == [("o", "last"), ("o", "next")]
+    assert pairs(followed, messages) == [("o", "last"), ("o", "next"), ("o", "same")]
     joined = Query((ORDER, SHIP), (join("JOIN", 10 * S),))
     assert pairs(joined, messages) == [("o", "before"), ("o", "last"), ("o", "next"), ("o", "same")]
     assert pairs(Query((ORDER, SHIP), (join("JOIN", 0),)), messages) == [("o", "same")]
-    assert pairs(Query((ORDER, SHIP), (join("FOLLOWED BY", 0),)), messages) == []
+    assert pairs(Query((ORDER, SHIP), (join("FOLLOWED BY", 0),)), messages) == [("o", "same")]
     assert len(pairs(Query((ORDER, SHIP), (join("JOIN", None),)), messages)) == 6
     assert len(pairs(Query((ORDER, SHIP), (join("FOLLOWED BY", None),)), messages)) == 3
 
@@ -238,7 +238,7 @@ def test_chains() -> None:
 
     query = Query((ORDER, SHIP, third), (join("JOIN", 10), join("FOLLOWED BY", 5, equal("a", "c"))))
     messages = [order("o", 20), ship("s", 12), bill("p", 20), bill("q", 21), bill("r", 25), bill("t", 26)]
-    assert pairs(query, messages) == [("o", "s", "q"), ("o", "s", "r")]
+    assert pairs(query, messages) == [("o", "s", "p"), ("o", "s", "q"), ("o", "s", "r")]
     fourth = Block("S", (Step("//", "bill", (bound("sku", "d"),)),))
     query = Query(
         (ORDER, SHIP, third, fourth),

@@ -72,9 +72,12 @@ def test_other_windows_still_take_the_document_for_later():
 def test_a_reader_waits_for_a_held_publisher_with_the_same_due_time(is_billed):
     broker = Broker()
     broker.register("unbilled", UNBILLED + " PUBLISH unbilled", language="xscl")
-    broker.register("billed", UNBILLED.replace("bills/invoice", "unbilled//payment"), language="xscl")
+    billed = UNBILLED.replace("bank/payment", "bank/receipt").replace("bills/invoice", "unbilled//payment")
+    broker.register("billed", billed, language="xscl")
     report(broker, 0)
-    found = list(broker.publish(Document("p", '<payment id="1"/>', "bank", from_microseconds(time_us(10)))))
+    found = []
+    for root in ("receipt", "payment"):
+        found += broker.publish(Document(root, f'<{root} id="1"/>', "bank", from_microseconds(time_us(10))))
     found += broker.advance(from_microseconds(time_us(15)))
     assert not found
     if is_billed:

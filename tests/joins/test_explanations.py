@@ -130,7 +130,7 @@ def test_an_absence_names_its_deadline_or_its_partner() -> None:
     others = [
         made("shipped", 30, "ship", sku="K", n=1),
         made("late", 61, "ship", sku="L", n=1),
-        made("early", 0, "ship", sku="L", n=1),
+        made("early", -1, "ship", sku="L", n=1),
         made("empty", 9, "ship", sku="L", n=0),
         made("bill", 9, "bill"),
     ]
@@ -146,7 +146,7 @@ def test_an_absence_names_its_deadline_or_its_partner() -> None:
         ('no partner for the key "L"', True, ""),
         ('"shipped" is no partner', None, 'it has the key "K"'),
         ('"late" is no partner', None, "it comes after the deadline: t2 - t1 = 1 min 1 s"),
-        ('"early" is no partner', None, "it is not later: t2 - t1 = 0 s"),
+        ('"early" is no partner', None, "it is earlier: t2 - t1 = -1 s"),
         ('"empty" is no partner', None, 'it fails WHERE: n = "0"'),
         ('"bill" is no partner', None, "it does not match block 2: no node at step 1, `/ship`"),
         ('no partner for the key "K"', False, '"shipped" is its partner: t2 - t1 = 30 s, and n = "1"'),

@@ -58,19 +58,18 @@ def test_documents_with_one_timestamp_do_not_precede_each_other():
 
 @pytest.mark.parametrize("quiet", ["", " QUIET{a, 1 h}"])
 @pytest.mark.parametrize(
-    ("left", "where", "right", "is_warned"),
+    ("left", "where", "right", "pairs"),
     [
-        ("", "", "", True),
-        ("[@sum > 100]", "", "", True),
-        ("[@country->p]", "WHERE p != q", "[@country->q]", True),
-        ("[@country->p]", "WHERE p = q", "[@country->q]", False),
-        ("[@country = 'DE']", "", "[@country = 'FR']", False),
+        ("", "", "", 0),
+        ("[@sum > 100]", "", "", 0),
+        ("[@country->p]", "WHERE p != q", "[@country->q]", 1),
+        ("[@country->p]", "WHERE p = q", "[@country->q]", 0),
+        ("[@country = 'DE']", "", "[@country = 'FR']", 1),
     ],
 )
-def test_a_pair_that_only_equal_timestamps_prevent_gives_a_warning(left, where, right, quiet, is_warned):
-    broker = joining(f"/pay{left}[@card->a] PRECEDED BY{{a = b {where}, 1 h}} /pay{right}[@card->b]{quiet}")
-    broker.publish_many([payment(0, "a"), payment(0, "b", "FR")])
-    assert (("tie", "j") in broker.joins.for_owners) == is_warned
+def test_documents_with_one_timestamp_pair_only_if_their_roles_differ(left, where, right, quiet, pairs):
+    query = f"/pay{left}[@card->a] PRECEDED BY{{a = b {where}, 1 h}} /pay{right}[@card->b]{quiet}"
+    assert len(played(query, [payment(0, "a"), payment(0, "b", "FR")])) == pairs
 
 
 @pytest.mark.parametrize("operator", ["PRECEDED BY", "NOT PRECEDED BY", "FOLLOWED BY"])
@@ -99,9 +98,9 @@ def test_equivalent_equalities_give_equal_answers(equality, window, partners):
 @pytest.mark.parametrize(
     ("operator", "right", "is_warned"),
     [
-        ("FOLLOWED BY{a = b, 0 s}", "ship", True),
+        ("FOLLOWED BY{a = b, 0 s}", "ship", False),
         ("NEXT{a = b, 0 s}", "ship", True),
-        ("NOT FOLLOWED BY{a = b, 0 s TO 0 s}", "pay", True),
+        ("NOT FOLLOWED BY{a = b, 0 s}", "pay", True),
         ("PRECEDED BY{a = b, 0 s}", "pay", True),
         ("NOT FOLLOWED BY{a = b, 0 s TO 0 s}", "ship", False),
         ("JOIN{a = b, 0 s}", "pay", False),

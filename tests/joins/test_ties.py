@@ -14,6 +14,7 @@ START = datetime(2026, 5, 1, tzinfo=UTC)
 END = START + timedelta(days=1)
 UNANSWERED = "/request[id->a] NOT FOLLOWED BY{{a = b, {}}} /reply[id->b]"
 ANSWERED = UNANSWERED.replace("NOT ", "")
+NEXT = ANSWERED.format("1 h").replace("FOLLOWED BY", "NEXT")
 SILENT = "/beat[id->a] NOT FOLLOWED BY{{a = b, {}}} /beat[id->b]"
 CHANGED = "/state[id->a][is->p] NEXT{a = b WHERE p != q, 1 h} /state[id->b][is->q]"
 
@@ -42,7 +43,8 @@ def played(query, *documents, **settings):
 @pytest.mark.parametrize(
     ("window", "gap", "is_partner"),
     [
-        ("1 h", 0, False),
+        ("1 h", 0, True),
+        ("1 us TO 1 h", 0, False),
         ("0 s TO 1 h", 0, True),
         ("0 TO 3600", 0, True),
         ("PT0S to PT1H", -1, False),
@@ -100,7 +102,7 @@ def test_only_a_document_that_passes_the_left_threshold_is_no_partner(level, abs
     assert sum(each.subscription_id == "j" for each in broker.advance(END)) == absences
 
 
-@pytest.mark.parametrize(("gap", "uncertainty"), [(0, "tie"), (-10, "tie"), (-11, None), (3601, None)])
+@pytest.mark.parametrize(("gap", "uncertainty"), [(-1, "tie"), (-10, "tie"), (-11, None), (3601, None)])
 def test_an_absence_just_after_its_reply_is_uncertain(gap, uncertainty):
     documents = sorted([event("reply", 100 + gap), event("request", 100)], key=lambda each: each.timestamp)
     (found,) = played(UNANSWERED.format("1 h"), *documents, lateness="0 s")
@@ -122,13 +124,13 @@ def test_next_pairs_whose_partners_tie_are_uncertain():
 @pytest.mark.parametrize(
     ("query", "warnings"),
     [
-        (ANSWERED.format("1 h"), 1),
-        (ANSWERED.format("1 h").replace("FOLLOWED BY", "NEXT"), 1),
-        (ANSWERED.format("1 h").replace("a = b", "a = b WHERE a > 1"), 1),
-        (ANSWERED.format("1 h").replace("request[", "request[id > 1]["), 1),
-        (ANSWERED.format("1 h") + " JOIN{b = c, 1 h} /paid[id->c]", 1),
-        (ANSWERED.format("1 h").replace("a = b", "a = b WHERE a > 100"), 0),
-        (ANSWERED.format("0 s TO 1 h"), 0),
+        (NEXT, 1),
+        (NEXT.replace("a = b", "a = b WHERE a > 1"), 1),
+        (NEXT.replace("request[", "request[id > 1]["), 1),
+        (NEXT + " JOIN{b = c, 1 h} /paid[id->c]", 1),
+        (NEXT.replace("a = b", "a = b WHERE a > 100"), 0),
+        (ANSWERED.format("1 h"), 0),
+        (ANSWERED.format("1 us TO 1 h"), 0),
     ],
 )
 def test_a_pair_that_a_tie_prevented_is_warned_of_once(query, warnings, order, caplog):
@@ -232,21 +234,18 @@ def test_a_heartbeat_that_ties_with_a_reported_pause_does_not_repeat_it(restarts
     assert sorted((one.subscription_id, *one.documents) for one in found) == sorted(pauses)
 
 
-@pytest.mark.parametrize("operator", ["FOLLOWED BY", "NEXT"])
-def test_a_tie_is_warned_of_however_many_documents_have_its_timestamp(operator, caplog):
-    broker = joining(f"/a[id->a][v->p] {operator}{{a = b WHERE p = q, 1 h}} /b[id->b][v->q]")
+def test_a_tie_is_warned_of_however_many_documents_have_its_timestamp(caplog):
+    broker = joining("/a[id->a][v->p] NEXT{a = b WHERE p = q, 1 h} /b[id->b][v->q]")
     broker.publish_many([event("a", 0, f"<v>{number}</v>", number) for number in range(40)])
     broker.publish(event("b", 0, "<v>20</v>"))
     assert sum("equal timestamps" in each for each in caplog.messages) == 1
 
 
 @pytest.mark.parametrize("count", [20, 200], ids=["short list", "hot key"])
-@pytest.mark.parametrize("other", ["FOLLOWED BY", "NEXT"])
-@pytest.mark.parametrize("operator", ["FOLLOWED BY", "NEXT"])
 @pytest.mark.parametrize("block", ["/c", "/a[v > 50]"])
-def test_the_ties_of_other_joins_hide_no_tie(block, operator, other, count):
-    broker = joining(f"{block}[id->a] {operator}{{a = b, 1 h}} /b[id->b]")
-    broker.register("other", f"/a[v > 0][id->a] {other}{{a = b, 1 h}} /b[id->b]", language="xscl")
+def test_the_ties_of_other_joins_hide_no_tie(block, count):
+    broker = joining(f"{block}[id->a] NEXT{{a = b, 1 h}} /b[id->b]")
+    broker.register("other", "/a[v > 0][id->a] NEXT{a = b, 1 h} /b[id->b]", language="xscl")
     documents = [event("a", 0, "<v>1</v>", number) for number in range(count)]
     documents[count // 2] = event(block[1], 0, "<v>99</v>", count)
     broker.publish_many([*documents, event("b", 0)])

@@ -9,7 +9,7 @@ from lxml import etree
 from sardonyx import Broker, BrokerSettings, Document, Subscription, _core
 
 FEED = "<feed xmlns='urn:atom' xmlns:m='urn:media' id='7'><entry><id>1</id><m:size>2</m:size></entry></feed>"
-ALARM = "/order[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 15 min} /ack[@order->b]"
+ALARM = "/order[@id->a] NOT FOLLOWED BY{a = b, 15 min} /ack[@order->b]"
 CALLS = {
     "match": lambda broker, texts: [broker.match(text.encode()) for text in texts],
     "nodes": lambda broker, texts: [broker.match(text, nodes=True) for text in texts],

@@ -16,7 +16,7 @@ from sardonyx.broker import QuietBroker
 from sardonyx.errors import CostLimitError, NotWellFormedError, QuerySyntaxError
 
 START = datetime(2026, 5, 4, tzinfo=UTC)
-JOIN = "/order[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 1 h} /ack[@order->b]"
+JOIN = "/order[@id->a] NOT FOLLOWED BY{a = b, 1 h} /ack[@order->b]"
 COSTLY = "//a[count(//a[count(//a) > 1]) > count(//b) + @n]"
 LARGE = "<r>" + "<a n='1'/>" * 200 + "</r>"
 

@@ -10,7 +10,7 @@ import pytest
 from sardonyx import Broker, BrokerSettings, Document, Subscription
 from sardonyx.errors import NotWellFormedError, SubscriptionError, SubscriptionFileError
 
-ALARM = "/order[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 15 min} /ack[@order->b]"
+ALARM = "/order[@id->a] NOT FOLLOWED BY{a = b, 15 min} /ack[@order->b]"
 ORDER = "<order id='1'/>"
 PAST = datetime(2026, 5, 4)
 

@@ -25,7 +25,7 @@ from sardonyx.errors import LimitError, SettingsError
 ORDER = "<order total='250'><city>Köln</city></order>"
 LATIN = f"<?xml version='1.0' encoding='ISO-8859-1'?>{ORDER}".encode("latin-1")
 IN_PARENT = f"<all>{ORDER} and more text</all>"
-SHIPPED = "/order[@id->a] FOLLOWED BY{a = b, 0 s TO 1 d} /shipment[@order->b]"
+SHIPPED = "/order[@id->a] FOLLOWED BY{a = b, 1 d} /shipment[@order->b]"
 START = datetime(2026, 5, 4, tzinfo=UTC)
 
 

@@ -287,7 +287,7 @@ def test_an_edit_after_a_plan_without_meanings_keeps_the_state_or_warns(tmp_path
     settings = {"cost_limit": Limits().cost_limit, **JoinSettings().for_core()}
     log = BatchLog(LocalFolder(tmp_path), settings, False, (generations if has_index else {}).get)
     first = log.record(0, b"", generations[0], 4)
-    old = b"SDXPLAN2" + log.plan(first["plan"])[8:-40]  # as release 0.3.0 wrote it
+    old = b"SDXPLAN2" + log.plan(first["plan"])[8:-48]  # as release 0.3.0 wrote it
     folder.write(name := f"plan-{hashlib.sha256(old).hexdigest()[:32]}.bin", old)
     folder.write_json("batch-0.json", first | {"plan": name})
     upgrade(LocalFolder(tmp_path), LocalFolder(tmp_path / "generations"), Limits())

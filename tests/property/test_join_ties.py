@@ -48,6 +48,8 @@ def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
             if last.is_look_back and Plan(query).is_reflexive(len(query.operators), subscription):
                 assert set(marks_by_id(made, subscription, query, grace_us).values()) <= untied
                 continue
+            if Plan(query).compares_sides(len(query.operators)) and not last.is_two_sided:
+                continue  # In a window that reaches to both sides, a document of the same kind would count as well.
             wider = replace(last, lower_us=min(-grace_us, last.lower_us or 0))
             kept = marks_by_id(made, subscription, replace(query, operators=(*query.operators[:-1], wider)))
             found = marks_by_id(made, subscription, query, grace_us)

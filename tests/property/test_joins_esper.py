@@ -38,7 +38,7 @@ CONDITIONS = {
 """WHERE in XSCL and in EPL."""
 
 # Esper's windows exclude their end, so `w` is a millisecond more than the window.
-LEFT, PARTNER = "every a=A(v >= ?:low_a:double)", "{right}(k = a.k, t > a.t, v >= ?:low_b:double{more})"
+LEFT, PARTNER = "every a=A(v >= ?:low_a:double)", "{right}(k = a.k, t {later} a.t, v >= ?:low_b:double{more})"
 PAIRS = "select a.doc, b.doc, a.line, b.line from pattern [{left} -> ({step}) where timer:within(?:w:long msec)] where "
 AGGREGATES = {"count()": "count(*)", "count(distinct p)": "count(distinct v)", "sum(m)": "sum(amount)"}
 
@@ -75,6 +75,10 @@ class Subscription:
 def subscription(random: Random) -> Subscription:
     kind = random.choice(("FOLLOWED BY", "NEXT", "NOT FOLLOWED BY", *AGGREGATES))
     window, right = random.choice((0, 1, 10, 19, 20, 21, 50, 100)), random.choice("AB")
+    # A pattern of Esper sees only later events. So between documents of one kind, only the strict order is compared.
+    start = "1 us TO " if "FOLLOWED" in kind and (right == "A" or random.random() < 0.2) else ""
+    window = max(window, 1) if start else window
+    later = ">" if start or kind == "NEXT" else ">="
     values = {name: float(random.randint(0, 3)) for name in ("low_a", "low_b", "c")}
     parameters = {"w": window + 1, **values}
     left_block = f"/A/line[@v >= {values['low_a']}][@n->x][@k->a][@v->p][@amount->m]"
@@ -86,15 +90,15 @@ def subscription(random: Random) -> Subscription:
             kind, f"{left_block} GROUP{{a, {window} ms}} HAVING {kind} > {threshold}", statement, threshold
         )
     where, condition = random.choice(list(CONDITIONS.items()))
-    partner = PARTNER.format(right=right, more="")
+    partner = PARTNER.format(right=right, later=later, more="")
     if kind == "NOT FOLLOWED BY":
         # With a parameter in this filter's condition, Esper misses partners once several such statements are deployed.
         condition = condition.replace("?:c:double", str(values["c"]))
         more = f", {condition.replace('b.', '')}" if where else ""
-        fitting = PARTNER.format(right=right, more=more)
+        fitting = PARTNER.format(right=right, later=later, more=more)
         # A late reply counts while the deadline is open, unless it is a request too.
         counts = f"{more}, watermark <= a.t + {window}, request < {values['low_a']}"
-        late = PARTNER.format(right=f"Late{right}", more=counts)
+        late = PARTNER.format(right=f"Late{right}", later=later, more=counts)
         silence = f"timer:interval(?:w:long msec) and not {fitting} and not {late}"
         epl = f"select a.doc, a.line, a.t from pattern [{LEFT} -> ({silence})]"
     else:
@@ -102,7 +106,7 @@ def subscription(random: Random) -> Subscription:
         stop = f" and not ({partner} -> timer:interval(1 msec))" if kind == "NEXT" else ""
         epl = PAIRS.format(left=LEFT, step=f"(every b={partner}){stop}") + condition
     select = '<r x="{$x}"/>' if kind == "NOT FOLLOWED BY" else '<r x="{$x}" y="{$y}"/>'
-    operator = f"{kind}{{a = b{where.format(**values)}, {window} ms}}"
+    operator = f"{kind}{{a = b{where.format(**values)}, {start}{window} ms}}"
     query = f"SELECT {select} FROM {left_block} {operator} /{right}/line[@v >= {values['low_b']}][@n->y][@k->b][@v->q]"
     return Subscription(kind, query, Statement(epl, parameters))
 
@@ -125,8 +129,11 @@ def messages(random: Random) -> list[Message]:
 
 
 def events(arrived: Sequence[Message], lateness_ms: int) -> Iterator[Event]:
-    """An event for each line of each document. Probes read each key's totals before and after each time."""
-    accepted, largest = set(), 0
+    """An event for each line of each document. Probes read each key's totals before and after each time.
+
+    At equal times, the documents `A` come first, so that the others can answer them.
+    """
+    accepted, largest, late = set(), 0, []
     for message in arrived:
         if message.time_ms >= largest - lateness_ms:
             accepted.add(message)
@@ -135,8 +142,10 @@ def events(arrived: Sequence[Message], lateness_ms: int) -> Iterator[Event]:
         for line in message.lines:
             request = max(other.v for other in message.lines if other.k == line.k) if message.type == "A" else -1
             values = line.k, *map(float, (line.v, largest - lateness_ms, request))
-            yield Event(message.time_ms, f"Late{message.type}", values)
-    for time_ms, group in groupby(sorted(accepted, key=lambda one: (one.time_ms, one.id)), lambda one: one.time_ms):
+            late.append(Event(message.time_ms, f"Late{message.type}", values))
+    for time_ms, group in groupby(
+        sorted(accepted, key=lambda one: (one.time_ms, one.type, one.id)), lambda one: one.time_ms
+    ):
         lines = [
             Event(time_ms, message.type, (message.id, str(number), line.k, float(line.v), Decimal(line.amount)))
             for message in group
@@ -144,6 +153,7 @@ def events(arrived: Sequence[Message], lateness_ms: int) -> Iterator[Event]:
         ]
         probes = [Event(time_ms, "Probe", (key,)) for key in sorted({line.values[2] for line in lines})]
         yield from (*probes, *lines, *probes)
+    yield from late
 
 
 def by_esper(subscriptions: Sequence[Subscription], answers: Sequence[Answer]) -> Iterator[tuple[Any, ...]]:

@@ -187,7 +187,7 @@ def test_files_of_a_newer_release_are_refused(tmp_path: Path) -> None:
         for verify in (True, False):
             with pytest.raises(IndexFormatError, match=r"newer release.*upgrade Sardonyx"):
                 Broker.load(path, verify=verify)
-    path.write_bytes(b"SDXJOIN9" + bytes(64))
+    path.write_bytes(b"SDXJOINA" + bytes(64))
     with pytest.raises(IndexFormatError, match=r"file': .*newer release.*upgrade Sardonyx"):
         Broker().restore_state(path)
 

@@ -47,7 +47,7 @@ def test_totals_go_on(folder: Path, name: str, saves_again: bool) -> None:
 
 
 @pytest.mark.parametrize("folder", ["9a070ee"], indirect=True)
-@pytest.mark.parametrize("version", ["SDXJOIN1", "SDXJOIN2", "SDXJOIN8"])
+@pytest.mark.parametrize("version", ["SDXJOIN1", "SDXJOIN2", "SDXJOIN9"])
 def test_a_broker_goes_on(folder: Path, version: str) -> None:
     subscriptions, documents = scenario(folder / "scenario.json")
     restored, running = (Broker(BrokerSettings(joins=SETTINGS)) for _ in range(2))
@@ -58,7 +58,7 @@ def test_a_broker_goes_on(folder: Path, version: str) -> None:
     if version == "SDXJOIN1":
         # That format has the same content without a checksum.
         state.write_bytes(b"SDXJOIN1" + state.read_bytes()[24:])
-    elif version == "SDXJOIN8":
+    elif version == "SDXJOIN9":
         restored.restore_state(state)
         restored.save_state(state)
     assert state.read_bytes().startswith(version.encode())

@@ -42,11 +42,11 @@ def absences(window, right, *events):
     return sorted(answer.documents[0] for answer in oracle.answers()), len(oracle.decided_by_ties())
 
 
-def test_the_oracle_admits_ties_only_with_a_lower_bound():
+def test_the_oracle_admits_ties_unless_a_lower_bound_excludes_them():
     tie, overtaken = (("request", 5), ("reply", 5)), (("reply", 3), ("request", 5))
-    assert absences("9 s", "reply", *tie) == (["request5"], 1)
-    assert absences("0 s TO 9 s", "reply", *tie) == ([], 0)
-    assert absences("0 s TO 9 s", "reply", *overtaken) == (["request5"], 1)
+    assert absences("0.5 s TO 9 s", "reply", *tie) == (["request5"], 1)
+    assert absences("9 s", "reply", *tie) == ([], 0)
+    assert absences("9 s", "reply", *overtaken) == (["request5"], 1)
     assert absences("-2 s TO 9 s", "reply", *overtaken) == ([], 0)
     assert absences("-2 s TO 9 s", "request", ("request", 3), ("request", 5)) == (["request5"], 0)
 

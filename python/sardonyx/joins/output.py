@@ -72,10 +72,8 @@ _WARNINGS = {
     ),
     "same_id": f"joins that have skipped a pair: %s, such as %r. {SAME_ID}. This is logged once for each join",
     "tie": (
-        "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. A plain "
-        "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h, unless "
-        "both documents match the left block. PRECEDED BY does not pair such documents either, but JOIN does. This is "
-        "logged once for each join"
+        "joins for which equal timestamps have prevented a pair of NEXT, or decided one of its steps: %s, such as %r. "
+        "NEXT needs a later partner, so give the documents finer timestamps. This is logged once for each join"
     ),
     "unfindable_name": f"joins that may miss a name in a text: %s, such as %r. {UNFINDABLE_NAME}",
     "unreadable_value": f"cases in which a join may have given a wrong answer: %s, such as in %r. {UNREADABLE_VALUE}",

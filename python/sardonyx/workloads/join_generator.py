@@ -89,7 +89,7 @@ def generate(root: str, leaves: Sequence[Leaf], shape: JoinShape, draws: Draws) 
 
     >>> queries = generate("r", [("l1",), ("l2",)], JoinShape(value_joins=2), Draws(4, "example"))
     >>> print(next(queries))
-    /r[l2->a2] FOLLOWED BY{a2 = b2, INF} /r[l2->b2]
+    /r[l2->a2] FOLLOWED BY{a2 = b2, 1 us TO INF} /r[l2->b2]
     """
     if shape.value_joins > len(leaves) ** 2:
         raise SettingsError(
@@ -125,10 +125,11 @@ def _text(root: str, leaves: Sequence[Leaf], pairs: Pairs, shape: JoinShape, dra
     """The query with these equalities, in the language XSCL."""
     operator = "FOLLOWED BY" if draws.chance(shape.followed_by) else "JOIN"
     window = "INF" if shape.window is None else f"{draws.between(1, shape.window)} s"
+    start = "1 us TO " if operator == "FOLLOWED BY" else ""  # the paper's order is strict
     equalities = " AND ".join(f"a{left + 1} = b{right + 1}" for left, right in sorted(pairs))
     first = _block(root, leaves, "a", {left for left, _ in pairs})
     second = _block(root, leaves, "b", {right for _, right in pairs})
-    return f"{first} {operator}{{{equalities}, {window}}} {second}"
+    return f"{first} {operator}{{{equalities}, {start}{window}}} {second}"
 
 
 def _block(root: str, leaves: Sequence[Leaf], prefix: str, used: Iterable[int]) -> str:

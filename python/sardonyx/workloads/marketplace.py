@@ -38,7 +38,7 @@ _LABEL = (
     "Make a parcel label for each order of {seller}.",
 )
 _UNSHIPPED = (
-    "/order[@seller = '{seller}'][@id->a]\nNOT FOLLOWED BY{{a = b, 0 s TO 8 h}} /shipment[@order->b]",
+    "/order[@seller = '{seller}'][@id->a]\nNOT FOLLOWED BY{{a = b, 8 h}} /shipment[@order->b]",
     "Tell me when an order of {seller} is not shipped within 8 hours.",
 )
 

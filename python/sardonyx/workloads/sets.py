@@ -314,7 +314,7 @@ def joins(source: str, shape: JoinShape | None = None, count: int = 10_000, seed
     """Joins over the documents of a set that has joins.
 
     >>> next(joins("join-feeds", JoinShape(value_joins=1, window=3600), seed=2))
-    '/item[channel->a2] FOLLOWED BY{a2 = b2, 866 s} /item[channel->b2]'
+    '/item[channel->a2] FOLLOWED BY{a2 = b2, 1 us TO 866 s} /item[channel->b2]'
     """
     description = describe(source)
     if description.language != "xscl":

@@ -165,7 +165,8 @@ pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult
         dict.set_item("operator", key.kind.name())?;
         dict.set_item("has_condition", key.condition.is_some())?;
         dict.set_item("is_quiet", key.quiet.is_some())?;
-        dict.set_item("has_lower_bound", key.min_gap != STRICTLY_LATER)?;
+        dict.set_item("has_lower_bound", !(0..=STRICTLY_LATER).contains(&key.min_gap))?;
+        dict.set_item("includes_start", key.min_gap == 0)?;
         dict.set_item("window_us", (key.window < i64::MAX).then_some(key.window))?;
         dict.set_item("left", nodes(&query.left.nodes))?;
         dict.set_item("right", nodes(&query.right.nodes))?;

@@ -105,6 +105,11 @@ class Operator:
         return self.window_us == 0 and (self.lower_us or 0) < 0
 
     @property
+    def is_two_sided(self) -> bool:
+        """Whether its window has both earlier and later timestamps."""
+        return self.window_us != 0 and (self.lower_us or 0) < 0
+
+    @property
     def tested(self) -> list[str]:
         """The variables of WHERE."""
         return sorted(set(re.findall(r"\$(\w+)", self.where or "")))
@@ -245,6 +250,8 @@ class Message:
     timestamp_us: int
     xml: str
     derived: bool = False
+    sources: frozenset[tuple[str | None, str, int]] = field(default=frozenset(), compare=False)
+    """The keys of the documents with its timestamp from which it was derived, in any number of steps."""
 
     @property
     def key(self) -> tuple[str | None, str, int]:

@@ -255,6 +255,28 @@ class Plan:
             for left, right in sides
         )
 
+    def compares_sides(self, number: int) -> bool:
+        """Whether the WHERE before a block uses both that block and an earlier block."""
+        return len({self.block_of(name) == number for name in self.query.operators[number - 1].tested}) == 2
+
+    def exchanged(self, number: int, left: Sequence[Row], right: Row) -> tuple[Row, ...] | None:
+        """The witnesses of two blocks that are written alike, with the nodes that WHERE uses in each other's place.
+
+        None if WHERE uses a node in only one of these blocks.
+        """
+        tested, nodes = self.query.operators[number - 1].tested, bindings((*left, right))
+        places = {
+            name: (block, _marked(self.query.blocks[block].steps, Operand(name)))
+            for name in tested
+            if (block := self.block_of(name)) >= number - 1
+        }
+        for name, (block, place) in places.items():
+            images = [other for other in places if places[other] == (2 * number - 1 - block, place)]
+            if not images:
+                return None
+            nodes[name] = bindings((*left, right))[images[0]]
+        return (replace(right, nodes=nodes),)
+
     def holds(self, operator: Operator, left: Sequence[Row], right: Row) -> bool:
         """Whether the equalities of an operator hold between what stands left of it and a witness right of it."""
         nodes = bindings((*left, right))
@@ -312,7 +334,7 @@ def in_time(operator: Operator, left_us: int, right_us: int) -> bool:
     """The table of docs/reference/xscl.md, section "Windows"."""
     if operator.kind == "JOIN":
         return operator.window_us is None or abs(left_us - right_us) <= operator.window_us
-    lower_us = 1 if operator.lower_us is None else operator.lower_us
+    lower_us = 1 if operator.kind == "NEXT" else operator.lower_us or 0
     return right_us - left_us >= lower_us and (operator.window_us is None or right_us - left_us <= operator.window_us)
 
 

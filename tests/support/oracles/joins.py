@@ -29,6 +29,10 @@ class TooManyError(Exception):
     """More combinations than a test wants to wait for."""
 
 
+class UnorderedError(TooManyError):
+    """A derived document counts in the order of its id, which is unknown here, so each order would have to be tried."""
+
+
 @dataclass(frozen=True)
 class Notification:
     """News of a join: ids of documents (of derived ones, their notifications), the nodes selected, and the result."""
@@ -42,6 +46,13 @@ class Notification:
     batch: int = field(compare=False)
     kind: str = "match"
     quiet_key: tuple[str, ...] = field(default=(), compare=False)
+    messages: tuple[Message, ...] = field(default=(), compare=False)
+
+    def published(self, stream: str) -> Message:
+        """Its result as a derived document."""
+        tied = [each for each in self.messages if each.timestamp_us == self.timestamp_us]
+        sources = frozenset(key for each in tied for key in (each.key, *each.sources))
+        return Message(_identity(self), stream, self.timestamp_us, self.result, True, sources)
 
     @property
     def signature(self) -> tuple[str, tuple[Any, ...], str]:
@@ -177,10 +188,7 @@ class Definition:
             self.messages = self.accepted + derived
             found = [(each, Reading(self, each).notifications()) for each in self.registered]
             made = [
-                (
-                    Message(_identity(one), each.subscription.query.publish, one.timestamp_us, one.result, True),
-                    one.batch,
-                )
+                (one.published(each.subscription.query.publish), one.batch)
                 for each, ones in found
                 if each.subscription.query.publish is not None
                 for one in ones
@@ -310,26 +318,60 @@ class Reading:
             if in_time(operator, left_us, rows[0].message.timestamp_us)
             for row in rows
             if self.plan.holds(operator, left.rows, row)
-            if operator.kind == "JOIN" or row.message.timestamp_us > left_us or not self.is_left_too(number, left, row)
-            # A late request opens no deadline, so it must not end that of the request before it.
-            if not (self.is_late(row.message, batch, self.streams) and self.is_left_too(number, left, row))
+            if operator.kind == "JOIN"
+            or row.message.timestamp_us > left_us
+            or self.counts_if_not_later(number, left, row)
+            if not (self.is_late(row.message, batch, self.streams) and self.is_next_request(number, left, row))
         ]
 
-    def is_left_too(self, number: int, left: Choice, right: Row) -> bool:
-        """Whether the document of a right witness is in the left side, or matches the left block with the same key.
-
-        In a look-back, the latter counts only at the timestamp of the left side.
-        """
-        if any(row.message.key == right.message.key for row in left.rows):
+    def counts_if_not_later(self, number: int, left: Choice, right: Row) -> bool:
+        """Whether a right witness in the window is a partner, although it is not later than the left side."""
+        operator, message = self.query.operators[number - 1], right.message
+        is_tied = message.timestamp_us == left.timestamp_us
+        for other in (row.message for row in left.rows):
+            if other.key == message.key or (is_tied and (other.key in message.sources or message.key in other.sources)):
+                return False
+        if operator.is_look_back and not is_tied:
             return True
-        if self.query.operators[number - 1].is_look_back and right.message.timestamp_us < left.timestamp_us:
+        if not self.plan.compares_sides(number):
+            return not self.is_left_too(number, left, right)
+        if operator.is_two_sided or not self.is_mutual(number, left, right):
+            return True
+        first, second = (message, left.rows[-1].message)[:: 1 if operator.is_look_back else -1]
+        if first.derived or second.derived:
+            raise UnorderedError
+        return (first.id, first.stream or "") < (second.id, second.stream or "")
+
+    def is_next_request(self, number: int, left: Choice, right: Row) -> bool:
+        """Whether a partner would take over the deadline. A late one opens none, so it must not end that of `left`."""
+        operator, gap_us = self.query.operators[number - 1], right.message.timestamp_us - left.timestamp_us
+        return (gap_us > 0 or (operator.lower_us or 0) == 0) and self.is_left_too(number, left, right)
+
+    def is_mutual(self, number: int, left: Choice, right: Row) -> bool:
+        """Whether the last left document has the timestamp of the right one, and would be its partner with this key."""
+        operator, last = self.query.operators[number - 1], left.rows[-1].message
+        if last.timestamp_us != right.message.timestamp_us:
             return False
         if number > 1:
-            return self.plan.is_reflexive(number, self.registered.subscription)
-        return self.plan.hears(self.query.blocks[0], self.registered.subscription, right.message) and any(
-            self.plan.holds(self.query.operators[0], (row,), right)
-            for row in self.definition.material.rows(self.plan, 0, right.message)
+            exchanged = self.is_left_too(number, left, right) and self.plan.exchanged(number, left.rows, right)
+            return bool(exchanged) and satisfies(operator, exchanged)
+        return any(
+            self.plan.holds(operator, (twin,), reply) and satisfies(operator, (twin, reply))
+            for twin in self.witnesses(0, right.message)
+            if self.plan.holds(operator, (twin,), right)
+            for reply in self.witnesses(1, last)
         )
+
+    def witnesses(self, number: int, message: Message) -> list[Row]:
+        """The witnesses of a block in one document."""
+        is_heard = self.plan.hears(self.query.blocks[number], self.registered.subscription, message)
+        return self.definition.material.rows(self.plan, number, message) if is_heard else []
+
+    def is_left_too(self, number: int, left: Choice, right: Row) -> bool:
+        """Whether the document of a right witness matches the left block with the same key."""
+        if number > 1:
+            return self.plan.is_reflexive(number, self.registered.subscription)
+        return any(self.plan.holds(self.query.operators[0], (row,), right) for row in self.witnesses(0, right.message))
 
     def pairs(self, operator: Operator, left: Choice, partners: list[tuple[Row, int]]) -> Iterator[Choice]:
         """JOIN and FOLLOWED BY."""
@@ -379,6 +421,7 @@ class Reading:
             choice.batch,
             "absence" if self.query.is_absence else "match",
             tuple(bindings(choice.rows)[name].value for name in self.quiet_keys),
+            tuple(row.message for row in choice.rows),
         )
 
     def crossings(self, group: Group) -> Iterator[Notification]:
@@ -420,6 +463,7 @@ class Reading:
             batch,
             "total",
             tuple(key[name] for name in self.quiet_keys),
+            tuple(messages),
         )
 
 

@@ -12,7 +12,7 @@ from tests.support.oracles import join_reader
 from tests.support.oracles.join_queries import Message, Subscription
 from tests.support.oracles.join_results import canonical
 from tests.support.oracles.join_time import stream_sets
-from tests.support.oracles.join_witnesses import Material
+from tests.support.oracles.join_witnesses import Material, in_time
 from tests.support.oracles.joins import Definition, Reading
 from tests.support.simulator.model import CLOCK_SKEW, GRACE
 
@@ -107,9 +107,7 @@ class Oracle:
 
     def _named(self, registered, lower_bound):
         name = registered.subscription.id
-        if _looks_back(registered.subscription.query):
-            notifications = _LookBackReading(self._definition, registered).notifications()
-        elif lower_bound is None:
+        if lower_bound is None or _looks_back(registered.subscription.query):
             notifications = [each for each in self._plain if each.subscription_id == name]
         else:
             notifications = _BoundedReading(self._definition, registered, lower_bound * _US).notifications()
@@ -145,28 +143,18 @@ def _looks_back(query):
     return any(operator.window_us == 0 for operator in query.operators)
 
 
-class _LookBackReading(Reading):
-    """A window that ends at zero sees every strictly earlier document in it, whatever else that document matches."""
-
-    def partners(self, number, left):
-        operator, partners = self.query.operators[number - 1], super().partners(number, left)
-        if operator.window_us != 0:
-            return partners
-        earlier = [
-            (row, batch)
-            for batch, rows in self.heard[number]
-            for row in rows
-            if operator.lower_us <= row.message.timestamp_us - left.timestamp_us < 0
-            if self.plan.holds(operator, left.rows, row)
-        ]
-        return earlier + [(row, batch) for row, batch in partners if row.message.timestamp_us == left.timestamp_us]
-
-
 class _BoundedReading(Reading):
-    """A join whose last window reaches back at least to a lower bound."""
+    """A join whose last window reaches back at least to a lower bound, for replies that are no requests themselves."""
 
     def __init__(self, definition, registered, lower_us):
         super().__init__(definition, registered)
         *others, last = self.query.operators
         last = replace(last, lower_us=min(lower_us, last.lower_us or 0))
         self.query = replace(self.query, operators=(*others, last))
+        self._as_written = Reading(definition, registered)
+
+    def counts_if_not_later(self, number, left, right):
+        written = self._as_written.query.operators[number - 1]
+        if in_time(written, left.timestamp_us, right.message.timestamp_us):
+            return self._as_written.counts_if_not_later(number, left, right)
+        return super().counts_if_not_later(number, left, right) and not self.is_left_too(number, left, right)

@@ -42,6 +42,8 @@ class JoinQuery(TypedDict):
     """Whether the operator has a `WHERE`, which the reference does not evaluate."""
     has_lower_bound: NotRequired[bool]
     """Whether the window has a lower bound, which the reference does not evaluate either."""
+    includes_start: NotRequired[bool]
+    """Whether `FOLLOWED BY` admits equal timestamps. The reference has the paper's strict order, `1 us TO T`."""
     is_quiet: NotRequired[bool]
     """Whether it has a quiet period, which the reference does not keep."""
     window_us: int | None
@@ -256,6 +258,11 @@ def _require_supported(query: JoinQuery) -> None:
         raise ValueError(
             f"query {query['query']} has {clause if is_plain else query['operator']}, but joins in SQL know only "
             "JOIN and FOLLOWED BY with equalities; register the query with a Broker"
+        )
+    if query.get("includes_start"):
+        raise ValueError(
+            f"query {query['query']} admits equal timestamps, but FOLLOWED BY in SQL needs a later partner; write its "
+            "window T as 1 us TO T"
         )
 
 

@@ -17,9 +17,9 @@ _UNCERTAINTIES = {
     "before_start": "The subscription is new or was edited, so it cannot know whether a partner came before that.",
 }
 _TIED_ABSENCE = (
-    "A reply came with the request or just before it. To count such a reply, give the window a lower bound, as in "
-    "{a = b, 0 s TO 1 h} or {a = b, -10 s TO 1 h}. A reply in the document of its request counts only if each event "
-    "is published as a document."
+    "A reply came just before the request, or in the same document. To count an earlier reply, give the window a lower "
+    "bound, as in {a = b, -10 s TO 1 h}. A reply in the document of its request counts only if each event is published "
+    "as a document."
 )
 
 

@@ -49,9 +49,8 @@ _log, _notice_log = logging.getLogger("sardonyx"), logging.getLogger("sardonyx.n
 Publish = Callable[[Sequence[Document], Mapping[str, Sequence[str]]], Awaitable[object]]
 
 TIE = (
-    "Equal timestamps have prevented a pair, or decided a step of NEXT: a plain window needs a later partner. "
-    "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h. "
-    "PRECEDED BY needs an earlier partner if both documents match the left block; JOIN pairs such documents."
+    "Equal timestamps have prevented a pair of NEXT, or decided one of its steps. NEXT needs a later partner, so give "
+    "the documents finer timestamps."
 )
 
 _SKIPPED_PER_DAY = 3

@@ -11,7 +11,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.model import Namespaces, Subscription
 from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.rules.queries import rule_of
+from sardonyx.service.rules.queries import rule_of, without_stated_start
 from sardonyx.service.rules.records import possible_records
 from sardonyx.service.rules.rule import ANY, TESTS, Condition, Rule, Selection, in_any_namespace, label_of
 from sardonyx.service.rules.widening import can_settle, widened
@@ -60,7 +60,7 @@ def coverage_of(account: Account, known: StoredSubscription) -> Coverage | None:
     choices = (possible_records(rule, selection) for selection in rule.selections if not selection.record)
     coverage.narrow_places = [phrases[""] for phrases in choices if phrases]
     with suppress(SardonyxError):  # the page must open for a throttled tenant too, and its backtest says why
-        coverage.is_outdated = rule.query.split() != known.subscription.query.split()
+        coverage.is_outdated = rule.query.split() != without_stated_start(known.subscription.query).split()
         coverage.can_settle = can_settle(widened(account, rule))
         coverage.misses_structured_forms = replace(rule, ignores_structured_forms=False).payments != rule.payments
         coverage.gaps = gaps_of(account, rule, with_samples=False) if known.is_active else []

@@ -29,7 +29,7 @@ from sardonyx.service.summaries.rule_comments import RuleComment, SelectionComme
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["MOST_CONDITIONS", "rule_in", "rule_of"]
+__all__ = ["MOST_CONDITIONS", "rule_in", "rule_of", "without_stated_start"]
 
 MOST_CONDITIONS = 10
 """Of one selection."""
@@ -48,7 +48,8 @@ _TESTS = {
     for name, test in TESTS.items()
 }
 _WINDOW = rf"(?P<window>{_NUMBER}) (?P<unit>{'|'.join(UNITS)})"
-_ABSENCE = rf"\nNOT FOLLOWED BY\{{[^,]*, (?:0 s|-(?P<earlier>{_NUMBER}) \w+) TO {_WINDOW}\}}\n"
+_ABSENCE = rf"\nNOT FOLLOWED BY\{{[^,]*, (?:(?:0 s|-(?P<earlier>{_NUMBER}) \w+) TO )?{_WINDOW}\}}\n"
+_STATED_START = re.compile(rf"(?<=,\s)0 s TO (?={_WINDOW}\}}\r?\n)")
 _TOTAL = (
     rf"\nGROUP\{{(?:[^,]*, )?{_WINDOW}\}} HAVING (?P<aggregate>{'|'.join(AGGREGATES)})\(\w*\) "
     rf"(?P<sign>[<>]=?) (?P<threshold>{_NUMBER})"
@@ -79,10 +80,19 @@ def rule_in(query: str, stream: str | None = None) -> Rule | None:
         rule = _Reader(query).rule() if len(query) <= _LONGEST_QUERY else None
     except _NoRuleError:
         return None
-    if rule is None or rule.query != query:
+    if rule is None or rule.query != without_stated_start(query):
         return None
     first, second = (each and replace(each, stream=each.stream or stream) for each in (rule.documents, rule.replies))
     return replace(rule, documents=first or rule.documents, replies=second)
+
+
+def without_stated_start(query: str) -> str:
+    r"""A saved rule may state that its window starts at 0 s, which changes no meaning.
+
+    >>> without_stated_start("NOT FOLLOWED BY{a = b, 0 s TO 2 h}\n")
+    'NOT FOLLOWED BY{a = b, 2 h}\n'
+    """
+    return _STATED_START.sub("", query)
 
 
 def _commented(account: Account, comment: RuleComment, stream: str | None) -> Rule | None:

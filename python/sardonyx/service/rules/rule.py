@@ -451,8 +451,9 @@ class Rule:
 
     @property
     def _bounds(self) -> str:
-        """The window of an absence. It starts at 0 s at the latest, since a reply often has its request's timestamp."""
-        return f"{f'-{self.earlier} {self.unit}' if self.earlier else '0 s'} TO {self.window} {self.unit}"
+        """The window of an absence."""
+        start = f"-{self.earlier} {self.unit} TO " if self.earlier else ""
+        return f"{start}{self.window} {self.unit}"
 
     def _expression(self) -> str:
         own = self.documents

@@ -562,6 +562,7 @@ impl Bucket {
                 fired.sets.iter_mut().for_each(|(set, until)| until.rung = shard.alarms.rung_of(*set));
             }
             flush_dates(&engine.state, &loaded_dates, &mut builder);
+            shard.flush_lineage(&engine.state, &mut builder);
             shard.flush(&engine.state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
             summary.segment = builder.finish();
         }

@@ -16,7 +16,7 @@ use crate::plan::pairs::last_steps::determining_operand;
 use crate::plan::pairs::set_trie::SetTrie;
 use crate::plan::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
 use crate::plan::population::Population;
-use crate::plan::query::QueryKey;
+use crate::plan::query::{QueryKey, TwinRule};
 use crate::plan::quiet::classes::QuietId;
 use crate::plan::subscription::Subscription;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -123,8 +123,7 @@ impl KeyPlan {
             if let Some(class) = population.queries()[*step].quiet_class() {
                 self.class_keys.entry(class).or_default().insert(edges.clone());
             }
-            // A partner that is not later counts only if its document does not match the left block too.
-            let needs_twins = query.kind == OperatorKind::FollowedBy && query.min_gap <= 0;
+            let needs_twins = population.queries()[*step].may_have_twins;
             for (is_left, source) in query.sides() {
                 self.sources.entry(source).and_modify(|known| *known = since.min(*known)).or_insert(since);
                 if query.has_deadlines() {
@@ -147,7 +146,8 @@ impl KeyPlan {
                     let side = &mut self.sides[id];
                     (side.is_routed, side.roles[role]) = (true, true);
                 }
-                self.sides[sides[0]].needs_twins |= needs_twins;
+                self.sides[sides[0]].needs_twins[0] |= needs_twins;
+                self.sides[sides[1]].needs_twins[1] |= needs_twins && query.twin_rule() == TwinRule::ByIds;
                 if *step == last {
                     self.result_sides.insert(last, sides);
                     self.quiet_positions

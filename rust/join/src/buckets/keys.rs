@@ -122,8 +122,9 @@ pub(super) struct KeySide {
     /// The roles in which tuples are stored: 0 as the left side of a pair, 1 as the right side, and 2 for a query with
     /// deadlines, which loads both sides together.
     pub(super) roles: [bool; 3],
-    /// Whether a left tuple also loads other left tuples, which may be twins of its partners (`state/tuples/twins.rs`).
-    pub(super) needs_twins: bool,
+    /// For each role, whether a tuple also loads the other tuples in that role, which may come from the documents of its
+    /// partners (`state/tuples/twins.rs`).
+    pub(super) needs_twins: [bool; 3],
     /// Whether the next step of a chain in the serial bucket finds the pairs of a tuple by these values.
     pub(super) is_next_key: bool,
     /// Whether its tuples count as wide, because a deadline depends on the partners under all of a tuple's keys.
@@ -160,7 +161,7 @@ impl KeySide {
             operands,
             is_routed: false,
             roles: [false; 3],
-            needs_twins: false,
+            needs_twins: [false; 3],
             is_next_key: false,
             is_wide: false,
             root,

@@ -19,6 +19,7 @@ mod floors;
 mod hot_keys;
 mod key_plan;
 mod keys;
+mod lineage;
 mod marks;
 mod partition;
 pub(crate) mod plan;

@@ -20,6 +20,7 @@ use crate::plan::population::Population;
 use crate::plan::quiet::classes::QuietId;
 use crate::plan::quiet::members::GroupResult;
 use crate::plan::streams::stream_sets::StreamSetId;
+use crate::state::lineage::Sources;
 use crate::state::partition::{FetchKind, Partition, StoredEntry};
 use crate::state::results::query_result::{QueryResult, notification_id};
 use crate::state::results::reported_absence::ReportedAbsence;
@@ -168,6 +169,10 @@ impl Partition for Shard {
         let window = windows.longest_for(tuple, self.plan.population().parts(), values);
         let span = window.saturating_add(self.look_back(tuple.source));
         Some(if span == i64::MAX { span } else { tuple.time.saturating_add(span) })
+    }
+
+    fn stored_sources(&self, time: i64, id: &str) -> Sources {
+        if self.is_serial() { self.read_sources(time, id) } else { Sources::new() }
     }
 
     fn was_emitted(&self, id: &[u8; 16]) -> bool {

@@ -15,7 +15,7 @@ use super::saved_plan::{PlanEntries, PlanEntry, SavedPlan, identity};
 use super::segment::{Segment, SegmentWriter};
 use super::timelines::SettledEntries;
 use super::{Map, Set};
-use crate::plan::identity::meaning::meaning_with;
+use crate::plan::identity::meaning::{Meaning, meaning_with};
 use crate::plan::identity::placements::Placement;
 use crate::plan::identity::stable_names::StableNames;
 use crate::plan::parts::{EdgeId, QueryId};
@@ -146,14 +146,17 @@ fn recognise<'f>(population: &Population, former: &'f PlanEntries, may_change: b
         let meaning = match former.get(&identity) {
             Some(entry) if entry.placement != Placement::default() => entry.meaning,
             None if !may_change && former.is_empty() => 0,
-            _ => xxh3_128(
-                &[&meaning_with(&mut names, population, subscription)[..], subscription.id.as_bytes()].concat(),
-            ),
+            _ => entry_meaning(meaning_with(&mut names, population, subscription), subscription),
         };
         let before = former.get(&identity).or_else(|| by_meaning.get(&meaning).copied());
         recognised.insert(subscription.id.clone(), (identity, meaning, before));
     }
     recognised
+}
+
+/// Computes [`PlanEntry::meaning`].
+pub(crate) fn entry_meaning(meaning: Meaning, subscription: &Subscription) -> u128 {
+    xxh3_128(&[&meaning[..], subscription.id.as_bytes()].concat())
 }
 
 pub(crate) fn edge_names(population: &Population, names: &mut StableNames<'_>) -> Map<EdgeId, u64> {
@@ -201,7 +204,8 @@ impl PartitionPlan {
         may_change: bool,
         converter: Arc<dyn RecordConverter>,
     ) -> Read<PartitionPlan> {
-        let SavedPlan { version: former_version, last_without_beginning, entries: former } = former;
+        let SavedPlan { version: former_version, last_without_beginning, last_with_former_names, entries: former } =
+            former;
         let recognised = recognise(&population, &former, may_change);
         let placement = |number| Some(recognised[&population.subscriptions()[number].id].2?.placement.clone());
         let population = population.with_placements(placement).map_or(population, Arc::new);
@@ -279,7 +283,7 @@ impl PartitionPlan {
         }
         let queries = population.queries().iter().map(|(_, query)| query);
         let timed_sets = queries.filter(|query| query.key.has_timers()).map(|query| query.stream_set).collect();
-        let saved = SavedPlan { version, last_without_beginning, entries };
+        let saved = SavedPlan { version, last_without_beginning, last_with_former_names, entries };
         Ok(PartitionPlan {
             saved: saved.encode(),
             serial,

@@ -20,8 +20,9 @@ use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::tuple::{BlockRoot, NOT_POSTED, Tuple, TupleCell};
 use crate::time::MOMENTS;
-use sardonyx_index::bytes::{Read, Reader, Writer};
+use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 /// The kinds of note. Their numbers stand where a tuple has the name of its source.
@@ -47,9 +48,11 @@ pub(super) enum NoteKind {
     QuietEntry = 8,
     /// Tuples of the segment use a set of variants or steps.
     Set = 9,
+    /// A derived document has these sources.
+    Lineage = 10,
 }
 
-const KINDS: [NoteKind; 10] = [
+const KINDS: [NoteKind; 11] = [
     NoteKind::Seen,
     NoteKind::Alarm,
     NoteKind::Emitted,
@@ -60,6 +63,7 @@ const KINDS: [NoteKind; 10] = [
     NoteKind::QuietResult,
     NoteKind::QuietEntry,
     NoteKind::Set,
+    NoteKind::Lineage,
 ];
 /// A reserved operand name, whose cell holds [`Tuple::since`].
 const SINCE: u64 = 0;
@@ -103,6 +107,8 @@ pub(crate) struct PartNames {
     operand_ids: Map<u64, IdList>,
     /// The names of the operands under which partial matches list their steps.
     step_lists: Set<u64>,
+    /// Further names of sources, each with the last version of the records for which it holds.
+    source_aliases: Map<u64, (SourceId, u64)>,
 }
 
 impl PartNames {
@@ -121,6 +127,16 @@ impl PartNames {
             pattern_nodes: NameTable::new(parts.pattern_nodes.iter().map(|(id, _)| (id, names.pattern_node(id)))),
             operand_names: parts.operands.iter().map(|(id, _)| (id, short_name(names.stored_operand(id)))).collect(),
             operand_ids,
+            source_aliases: Map::default(),
+        }
+    }
+
+    /// Lets the records up to `last_version` name a part by an alias. `aliases` maps each to the current name.
+    pub(crate) fn add_aliases(&mut self, aliases: &BTreeMap<StableName, StableName>, last_version: u64) {
+        for (alias, name) in aliases.iter().map(|(alias, name)| (short_name(*alias), short_name(*name))) {
+            self.source_aliases.extend(self.sources.ids.get(&name).map(|id| (alias, (*id, last_version))));
+            self.pattern_nodes.ids.extend(self.pattern_nodes.ids.get(&name).map(|id| (alias, *id)));
+            self.operand_ids.extend(self.operand_ids.get(&name).map(|ids| (alias, ids.clone())));
         }
     }
 
@@ -130,7 +146,10 @@ impl PartNames {
 
     /// The source that the record of a tuple names.
     pub(crate) fn source_of(&self, record: &[u8]) -> Option<SourceId> {
-        self.sources.ids.get(&word(record, 1)).copied()
+        self.sources.ids.get(&word(record, 1)).copied().or_else(|| {
+            let (source, last_version) = self.source_aliases.get(&word(record, 1))?;
+            (word(record, 2) <= *last_version).then_some(*source)
+        })
     }
 
     pub(crate) fn has_pattern_node(&self, name: u64) -> bool {
@@ -367,7 +386,8 @@ pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
 /// Decodes a live record into a tuple, which the caller must store or discard.
 pub(crate) fn read_tuple(record: &[u8], names: &PartNames, population: &Population, state: &mut State) -> Read<Tuple> {
     let mut reader = Reader::new(record);
-    let (_until, source, version) = (reader.read_i64()?, names.sources.ids[&reader.read_u64()?], reader.read_u64()?);
+    let version = word(reader.take(24)?, 2);
+    let source = names.source_of(record).ok_or(Malformed("a tuple has an unknown source"))?;
     let (mut stored_roots, mut latest) = (SmallVec::<[_; 1]>::new(), i64::MIN);
     for _ in 0..reader.read_u32()? {
         let identity = read_identity(&mut reader)?;

@@ -116,7 +116,7 @@ impl Retention {
             }
             Some(NoteKind::QuietResult) => result_needed_from(plan, self, record),
             Some(NoteKind::QuietEntry) => entry_needed_from(plan, self, record),
-            Some(NoteKind::PossibleLoss) => self.lowest,
+            Some(NoteKind::PossibleLoss | NoteKind::Lineage) => self.lowest,
             // A set is copied with the tuples that use it.
             Some(NoteKind::Set) => i64::MAX,
         }

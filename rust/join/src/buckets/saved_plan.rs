@@ -6,7 +6,7 @@ use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_128;
 
-pub(crate) const MAGIC: &[u8; 8] = b"SDXPLAN5";
+pub(crate) const MAGIC: &[u8; 8] = b"SDXPLAN6";
 
 /// The saved entry of one subscription in a plan.
 #[derive(Default)]
@@ -42,13 +42,20 @@ pub(crate) struct SavedPlan {
     pub(crate) version: u64,
     /// The joins up to this version ran before their beginnings (`time/beginnings.rs`) were recorded. Usually zero.
     pub(crate) last_without_beginning: u64,
+    /// The tuples up to this version may be stored under former names of their steps. Usually zero.
+    pub(crate) last_with_former_names: u64,
     pub(crate) entries: PlanEntries,
 }
 
 impl SavedPlan {
     /// The predecessor of a first plan. `lost_plans` bounds the number of earlier plans, whose tuples become garbage.
     pub(crate) fn empty(lost_plans: u64) -> SavedPlan {
-        SavedPlan { version: lost_plans + 1, last_without_beginning: 0, entries: PlanEntries::new() }
+        SavedPlan {
+            version: lost_plans + 1,
+            last_without_beginning: 0,
+            last_with_former_names: 0,
+            entries: PlanEntries::new(),
+        }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -69,6 +76,7 @@ impl SavedPlan {
         }
         writer.write_u64(self.last_without_beginning);
         self.entries.values().for_each(|entry| writer.block(&entry.placement.encode(&[])));
+        writer.write_u64(self.last_with_former_names);
         writer.bytes
     }
 
@@ -85,7 +93,13 @@ impl SavedPlan {
         for (_, entry) in &mut entries {
             entry.placement = Placement::decode(reader.block()?, read_split)?.0;
         }
-        Ok(SavedPlan { version, last_without_beginning, entries: entries.into_iter().collect() })
+        let last_with_former_names = if reader.is_empty() { version } else { reader.read_u64()? };
+        Ok(SavedPlan {
+            version,
+            last_without_beginning,
+            last_with_former_names,
+            entries: entries.into_iter().collect(),
+        })
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) fn index_key(key: Option<u64>, role: usize) -> u64 {
 pub(super) fn partner_roles(role: usize, side: &KeySide) -> impl Iterator<Item = usize> + use<> {
     [if role == DEADLINE_ROLE { DEADLINE_ROLE } else { 1 - role }]
         .into_iter()
-        .chain((role == 0 && side.needs_twins).then_some(role))
+        .chain(side.needs_twins[role].then_some(role))
 }
 
 /// Groups the tuples under an index key, or else all tuples, by [`record::single_document`].

@@ -104,7 +104,7 @@ pub(super) fn emit_released(
     let trigger = Trigger { number, time: notification.content.time, now, output, allowance: 0 };
     let mut outcome = within_budget(population, engine, trigger, Vec::new(), &|attempt| {
         if !attempt.budget.is_excluded(&attempt.payer(recipient)) {
-            attempt.emit(recipient, notification.clone(), || keys.clone());
+            attempt.emit(recipient, notification.clone(), None, || keys.clone());
         }
         true
     });
@@ -285,6 +285,10 @@ impl Attempt<'_> {
             extract_derived(population, &mut worker, published, texts, self.budget);
         population.return_worker(worker);
         let slot = self.engine.state.watermarks.register_stream(Some(&derived.stream));
+        if !witnesses.is_empty() {
+            let DerivedDocument { time, id, stream, sources, .. } = derived;
+            self.engine.state.lineage.insert(*time, id.as_str().into(), stream.clone(), sources.clone());
+        }
         let mut arrived = ArrivedDocument {
             stream: Some(derived.stream.clone()),
             id: derived.id.as_str().into(),

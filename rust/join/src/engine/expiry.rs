@@ -61,6 +61,9 @@ impl Engine {
                 self.state.missed.expire(set, self.decided_until(Some(set), watermark));
             }
         }
+        if self.state.partition.as_ref().is_none_or(|bucket| bucket.is_table()) {
+            self.state.sweep_lineage();
+        }
         if !self.state.missed.is_empty() && population.late_readers.is_empty() {
             self.state.missed.retain(|_| false);
         }

@@ -11,6 +11,9 @@ use crate::operators::quiet::burst::Burst;
 use crate::plan::budget::Payer;
 use crate::plan::parts::QueryId;
 use crate::plan::query::SubscriptionId;
+use crate::plan::streams::flows::streams_of;
+use crate::plan::subscription::Subscription;
+use crate::state::lineage::Sources;
 use crate::state::results::failure::Failure;
 use crate::state::results::notification::{Notification, NotificationContent, NotificationKind, hexadecimal};
 use crate::state::results::query_result::{QueryResult, Uncertainty, notification_id};
@@ -142,7 +145,7 @@ impl<'h> Attempt<'h> {
         }
         let id = notification_id(&recipient.subscription.id, result);
         if let Some(notification) = self.notification(recipient, result, id).filter(|_| !self.was_emitted(&id)) {
-            self.emit(recipient.number, notification, || {
+            self.emit(recipient.number, notification, Some(result), || {
                 result.crossing.as_ref().map(|crossing| key_digests(&crossing.key)).unwrap_or_default()
             });
         }
@@ -193,11 +196,33 @@ impl<'h> Attempt<'h> {
         }
     }
 
-    /// Adds a notification to the outcome, and publishes its result if its subscription asks for that.
+    /// Returns the sources of a published result (`state/lineage.rs`). A held notification has only the ids of its
+    /// documents, so each id counts in all streams of the subscription.
+    fn sources_of(
+        &self,
+        subscription: &Subscription,
+        content: &NotificationContent,
+        found: Option<&QueryResult>,
+    ) -> Sources {
+        let state = &self.engine.state;
+        if let Some(found) = found {
+            let latest = found.named_documents().iter().filter(|document| document.time == content.time);
+            return state.sources_of(content.time, latest.map(|document| (document.stream.as_deref(), &document.id)));
+        }
+        let sides = self.population.queries()[subscription.last_step()].key.sides();
+        let streams = streams_of(self.population, sides.map(|(_, source)| source));
+        let documents =
+            streams.iter().flat_map(|stream| content.documents.iter().map(move |id| (stream.as_deref(), id)));
+        state.sources_of(content.time, documents)
+    }
+
+    /// Adds a notification to the outcome, and publishes its result if its subscription asks for that. `found` is
+    /// `None` if a quiet period has held the notification.
     pub(super) fn emit(
         &mut self,
         number: SubscriptionId,
         mut notification: Notification,
+        found: Option<&QueryResult>,
         keys: impl FnOnce() -> KeyDigests,
     ) {
         let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
@@ -224,7 +249,8 @@ impl<'h> Attempt<'h> {
             if uncertainty.is_some() && self.engine.state.can_suppress(self.population, &stream) {
                 self.outcome.warnings.push(Warning::UncertainResult(subscription.id.clone()));
             }
-            self.derived.push_back(DerivedDocument { stream, id, time, text, is_first: false, uncertainty });
+            let sources = self.sources_of(subscription, &notification.content, found);
+            self.derived.push_back(DerivedDocument { stream, id, time, text, is_first: false, uncertainty, sources });
         }
         if self.counts_only {
             self.outcome.count += 1;

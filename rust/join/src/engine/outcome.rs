@@ -2,6 +2,7 @@
 
 use crate::state::StateFull;
 use crate::state::admission::Lateness;
+use crate::state::lineage::Sources;
 use crate::state::results::failure::Failure;
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::Uncertainty;
@@ -20,6 +21,7 @@ pub struct DerivedDocument {
     /// Whether this is the first derived document of its document or timer. All up to the next first share one budget.
     pub is_first: bool,
     pub(super) uncertainty: Option<Uncertainty>,
+    pub(super) sources: Sources,
 }
 
 /// Which joins miss a late document.

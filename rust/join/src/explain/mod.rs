@@ -185,7 +185,13 @@ impl Explainer<'_, '_> {
         let mut lines = vec![self.block_line(0, first.left.unwrap_or(first.right))];
         let has_rows = is_given
             && (parsed.operators.iter().zip(0..)).any(|(operator, step)| {
-                operator.condition.is_some() || operator.lower_us.is_some() || self.query(step).key.has_deadlines()
+                let key = &self.query(step).key;
+                let is_tied =
+                    || self.documents.iter().take(step + 1).any(|left| left.time == self.documents[step + 1].time);
+                operator.condition.is_some()
+                    || key.has_lower_bound()
+                    || key.has_deadlines()
+                    || (key.min_gap == 0 && is_tied())
             });
         let mut rows: Vec<ChoiceRow<'_>> =
             if has_rows { self.choices(0, 0).into_iter().map(|choice| vec![choice]).collect() } else { Vec::new() };
@@ -252,9 +258,9 @@ impl Explainer<'_, '_> {
     }
 
     fn window_text(&self, step: usize) -> String {
-        let QueryKey { min_gap: lower, window, .. } = self.query(step).key;
+        let QueryKey { named_min_gap: lower, window, .. } = self.query(step).key;
         let upper = if window == i64::MAX { "INF".to_owned() } else { format_duration(window) };
-        if lower == STRICTLY_LATER { upper } else { format!("{} TO {upper}", format_duration(lower)) }
+        if lower == 0 { upper } else { format!("{} TO {upper}", format_duration(lower)) }
     }
 
     fn operator_text(&self, step: usize) -> String {
@@ -277,6 +283,7 @@ impl Explainer<'_, '_> {
         let wanted = match (key.kind, key.min_gap) {
             (OperatorKind::Join, _) => "|t1 - t2| <= T".to_owned(),
             _ if key.is_look_back() => "-T <= t2 - t1 <= 0".to_owned(),
+            (_, 0) => "0 <= t2 - t1 <= T".to_owned(),
             (_, STRICTLY_LATER) => "0 < t2 - t1 <= T".to_owned(),
             (_, lower) => format!("{} <= t2 - t1 <= T", format_duration(lower)),
         };

@@ -6,8 +6,9 @@
 use super::choices::{BlockChoice, ChoiceRow, ChosenValue};
 use super::{Explainer, Line, is_in_time, listed, quoted};
 use crate::plan::conditions::Expression;
+use crate::plan::parts::OperandId;
 use crate::plan::patterns::verbatim::{ERROR_MARK, verbatim_texts};
-use crate::plan::query::STRICTLY_LATER;
+use crate::plan::query::{STRICTLY_LATER, TwinTest};
 use crate::time::{format_duration, format_timestamp};
 use sardonyx_query::library::iso_time::IsoTime;
 use sardonyx_query::library::xpath1_number;
@@ -16,6 +17,7 @@ use sardonyx_query::lint::converter::number_advice;
 use sardonyx_query::lint::join_conditions::converted_references;
 use sardonyx_query::syntax::xscl::ast::{Condition, OperatorKind};
 use std::cell::OnceCell;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -25,6 +27,9 @@ const PAIR_COST_PER_BLOCK: u64 = 5;
 
 const TWIN_REASON: &str = "it is not later, and matches the left block with the same key";
 const TIED_TWIN_REASON: &str = "it is not earlier, and matches the left block with the same key";
+const MUTUAL_REASON: &str =
+    "each of the two documents would be the other's partner, so they count in the order of their ids";
+const OWN_REASON: &str = "a document is never its own partner";
 
 /// A choice for the blocks left of an operator, and a choice for the block right of it.
 #[derive(Clone, Copy)]
@@ -64,8 +69,9 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
                 None => Line::without_verdict(1, text, "not evaluated, because no pair of nodes comes this far"),
             });
         }
-        if !pairs.is_empty() && pairs.iter().all(|(left, right)| self.has_twin(ChoicePair { left, right })) {
-            lines.push(Line::new(1, "a partner".to_owned(), false, self.twin_reason()));
+        let exclusions = pairs.iter().map(|(left, right)| self.exclusion(ChoicePair { left, right }));
+        if let Some(Some(reason)) = exclusions.reduce(|first, next| next.and(first)) {
+            lines.push(Line::new(1, "a partner".to_owned(), false, reason.to_owned()));
         }
         pairs.retain(|(left, right)| self.is_in_time(ChoicePair { left, right }));
         pairs.into_iter().map(|(left, right)| left.iter().chain([right]).cloned().collect()).collect()
@@ -197,17 +203,16 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
             gap if gap <= 0 && lower == STRICTLY_LATER => {
                 format!("it is not later: t2 - t1 = {}", format_duration(gap))
             }
+            gap if gap < 0 && lower == 0 => format!("it is earlier: t2 - t1 = {}", format_duration(gap)),
             gap if gap < lower => format!("it is before the lower bound: t2 - t1 = {}", format_duration(gap)),
-            _ if self.has_twin(pair) => self.twin_reason(),
             gap if gap > self.explainer.query(self.step).key.window => {
                 format!("it comes after the deadline: t2 - t1 = {}", format_duration(gap))
             }
-            _ => format!("it fails WHERE: {}", self.describe_inputs(pair)),
+            _ => match self.exclusion(pair).filter(|reason| *reason != MUTUAL_REASON || self.condition_holds(pair)) {
+                Some(reason) => reason.to_owned(),
+                None => format!("it fails WHERE: {}", self.describe_inputs(pair)),
+            },
         }
-    }
-
-    fn twin_reason(&self) -> String {
-        if self.explainer.query(self.step).key.is_look_back() { TIED_TWIN_REASON } else { TWIN_REASON }.to_owned()
     }
 
     fn gap(&self, pair: ChoicePair<'_>) -> i64 {
@@ -215,23 +220,42 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
     }
 
     fn is_in_time(&self, pair: ChoicePair<'_>) -> bool {
-        is_in_time(&self.explainer.query(self.step).key, self.gap(pair)) && !self.has_twin(pair)
+        is_in_time(&self.explainer.query(self.step).key, self.gap(pair)) && self.exclusion(pair).is_none()
     }
 
-    /// Whether the right document is no partner because it also matches the left block with the same key
+    /// Returns why the right document is no partner, if it also matches the left block with the same key
     /// (`state/tuples/twins.rs`).
-    fn has_twin(&self, pair: ChoicePair<'_>) -> bool {
+    fn exclusion(&self, pair: ChoicePair<'_>) -> Option<&'static str> {
         let (explainer, document) = (self.explainer, pair.right.document);
-        let is_twin = |choice: &Rc<BlockChoice<'_>>| {
-            self.keys_match(ChoicePair { left: &[choice.clone()].into_iter().collect(), ..pair })
-        };
         let (key, gap) = (&explainer.query(self.step).key, self.gap(pair));
-        let matches_left =
-            || key.is_reflexive || (self.step == 0 && explainer.choices(0, document).iter().any(is_twin));
-        key.min_gap <= 0
-            && gap <= 0
-            && (pair.left.iter().any(|choice| choice.document == document)
-                || (key.excludes_twins_at(gap) && !key.has_mention(explainer.population.parts()) && matches_left()))
+        (key.min_gap <= 0 && gap <= 0).then_some(())?;
+        if pair.left.iter().any(|choice| choice.document == document) {
+            return Some(OWN_REASON);
+        }
+        let last = pair.left[self.step].document;
+        let id_order = || {
+            let [left, right] = [last, document].map(|at| &explainer.documents[at]);
+            if left.time < right.time { Ordering::Equal } else { (left.id, left.stream).cmp(&(right.id, right.stream)) }
+        };
+        let test = key.twin_rule().test(key.is_look_back(), gap, id_order);
+        let test = test.filter(|_| !key.has_mention(explainer.population.parts()))?;
+        let choices = if self.step == 0 { explainer.choices(0, document) } else { Vec::new() };
+        let rows = choices.into_iter().map(|choice| vec![choice]);
+        let mut twins = rows.filter(|row| self.keys_match(ChoicePair { left: row, ..pair }));
+        if test == TwinTest::Any {
+            let reason = if key.is_look_back() { TIED_TWIN_REASON } else { TWIN_REASON };
+            return (key.is_reflexive || twins.next().is_some()).then_some(reason);
+        }
+        let is_mutual = if let Some(inputs) = &key.mirrored_inputs {
+            self.holds_for(&Vec::from_iter(inputs.iter().map(|input| self.input(pair, input.is_left, input.operand))))
+        } else {
+            let replies = explainer.choices(self.step + 1, last);
+            twins.any(|twin| {
+                let mut reversed = replies.iter().map(|right| ChoicePair { left: &twin, right });
+                reversed.any(|other| self.keys_match(other) && self.condition_holds(other))
+            })
+        };
+        is_mutual.then_some(MUTUAL_REASON)
     }
 
     fn keys_match(&self, pair: ChoicePair<'_>) -> bool {
@@ -259,20 +283,26 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
     /// Returns the verbatim value of each input of the condition.
     fn inputs<'p>(&self, pair: ChoicePair<'p>) -> Vec<&'p str> {
         let inputs = self.explainer.query(self.step).key.condition.iter().flat_map(|condition| &condition.form.inputs);
-        let reads = inputs.map(|input| {
-            if input.is_left {
-                self.explainer.left_value(self.step, pair.left, input.operand)
-            } else {
-                self.explainer.right_value(pair.right, input.operand)
-            }
-        });
-        reads.map(|read| read.map_or("", |read| read.value)).collect()
+        inputs.map(|input| self.input(pair, input.is_left, input.operand)).collect()
+    }
+
+    fn input<'p>(&self, pair: ChoicePair<'p>, is_left: bool, operand: OperandId) -> &'p str {
+        let read = if is_left {
+            self.explainer.left_value(self.step, pair.left, operand)
+        } else {
+            self.explainer.right_value(pair.right, operand)
+        };
+        read.map_or("", |read| read.value)
     }
 
     fn condition_holds(&self, pair: ChoicePair<'_>) -> bool {
+        self.holds_for(&self.inputs(pair))
+    }
+
+    fn holds_for(&self, inputs: &[&str]) -> bool {
         let Some(condition) = &self.explainer.query(self.step).key.condition else { return true };
         let mut remaining = self.explainer.remaining.get();
-        let holds = condition.holds(&self.inputs(pair), &mut remaining);
+        let holds = condition.holds(inputs, &mut remaining);
         self.explainer.remaining.set(remaining);
         holds == Some(true)
     }

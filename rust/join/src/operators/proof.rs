@@ -31,6 +31,8 @@ const CHOICE_COST: u64 = 10;
 pub(super) enum ProofChecks {
     /// The thresholds of the blocks, the equalities and the condition.
     All,
+    /// All of these, and the condition must not hold for the query's mirrored inputs.
+    OneWay,
     /// The thresholds of the blocks and the equalities.
     Blocks,
     Equalities,
@@ -85,6 +87,8 @@ pub(super) struct Proof<'u> {
     condition: Option<&'u Condition>,
     /// For each input of the condition, its variable (`None`: a root) and its column.
     inputs: Vec<(Option<usize>, usize)>,
+    /// The same for the mirrored inputs. Empty except for [`ProofChecks::OneWay`].
+    mirrored_inputs: Vec<(Option<usize>, usize)>,
     chosen: Vec<u32>,
     /// The position of each variable in the search order.
     ranks: Vec<usize>,
@@ -128,8 +132,14 @@ impl<'u> Proof<'u> {
             variables: Vec::new(),
             columns: Vec::new(),
             values,
-            condition: goal.query.key.condition.as_ref().filter(|_| goal.checks == ProofChecks::All),
+            condition: goal
+                .query
+                .key
+                .condition
+                .as_ref()
+                .filter(|_| matches!(goal.checks, ProofChecks::All | ProofChecks::OneWay)),
             inputs: Vec::new(),
+            mirrored_inputs: Vec::new(),
             chosen: Vec::new(),
             ranks: Vec::new(),
             affects_output: Vec::new(),
@@ -269,6 +279,12 @@ impl<'u> Proof<'u> {
                 variable_positions.get(&(input.is_left, parts.operands[input.operand].pattern_node)).copied();
             let column = self.add_column(input.is_left, variable, input.operand)?;
             self.inputs.push((variable, column));
+        }
+        for input in query.key.mirrored_inputs.as_deref().filter(|_| checks == ProofChecks::OneWay).unwrap_or_default()
+        {
+            let variable = variable_positions.get(&(input.is_left, input.pattern_node)).copied();
+            let column = self.add_column(input.is_left, variable, input.operand)?;
+            self.mirrored_inputs.push((variable, column));
         }
         for edge in &query.key.edges {
             let edge = &parts.edges[*edge];
@@ -418,9 +434,14 @@ impl<'u> Proof<'u> {
     }
 
     fn condition_holds(&mut self) -> Option<bool> {
+        Some(self.holds_for_inputs(false)? && (self.mirrored_inputs.is_empty() || !self.holds_for_inputs(true)?))
+    }
+
+    fn holds_for_inputs(&mut self, are_mirrored: bool) -> Option<bool> {
         let Some(condition) = self.condition else { return Some(true) };
         let values = self.values;
-        let read = self.inputs.iter().map(|(variable, column)| {
+        let inputs = if are_mirrored { &self.mirrored_inputs } else { &self.inputs };
+        let read = inputs.iter().map(|(variable, column)| {
             self.value(*column, variable.map_or(0, |at| self.chosen[at])).map(|value| values.verbatim(value))
         });
         let Some(read) = read.collect::<Option<SmallVec<[&str; 4]>>>() else { return Some(false) };

@@ -4,9 +4,10 @@
 
 use super::conditions::{Condition, FormId};
 use super::pairs::step_groups::{GroupedStep, StepNumber};
-use super::parts::{EdgeId, OperandId, Parts, PatternNodeId, Reading, SourceId};
+use super::parts::{EdgeId, OperandId, Parts, PatternNodeId, Reading, SourceId, SourceKind};
 use super::patterns::bounds::{Bound, Dimension};
-use super::patterns::paths::PathId;
+use super::patterns::paths::{PathId, Paths};
+use super::patterns::walks::document_element;
 use super::quiet::classes::QuietPlace;
 use super::streams::stream_sets::StreamSetId;
 use super::totals::having::Having;
@@ -14,11 +15,12 @@ use super::variants::VariantId;
 use crate::collections::persistent::IdList;
 use sardonyx_query::syntax::xscl::ast::{Aggregate, Normal, OperatorKind};
 use smallvec::SmallVec;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 pub(crate) type SubscriptionId = u32;
 
-/// The minimum gap of a window without a lower bound: one microsecond.
+/// The minimum gap of a window that excludes its start, as that of `NEXT` does: one microsecond.
 pub const STRICTLY_LATER: i64 = 1;
 
 /// Everything that determines the results of a query. Steps with equal keys share one [`Query`].
@@ -30,9 +32,9 @@ pub struct QueryKey {
     pub window: i64,
     /// The lower bound of the window, which may be negative. `JOIN` ignores it.
     pub min_gap: i64,
-    /// The lower bound that goes into the stable name. Unlike `min_gap`, it stays as written
-    /// for a step that is reflexive only through the equalities of earlier steps.
-    pub(super) named_min_gap: i64,
+    /// The lower bound that stable names and explanations state, or 0 if they state none. Unlike `min_gap`, it stays as
+    /// written for a step that is reflexive only through the equalities of earlier steps.
+    pub(crate) named_min_gap: i64,
     /// Whether this is an absence or a look-back whose blocks select the same nodes and key, like two heartbeats.
     pub(crate) is_reflexive: bool,
     /// Sorted.
@@ -44,6 +46,9 @@ pub struct QueryKey {
     /// The bounds of the thresholds in both blocks, sorted, which puts the right side first.
     pub(crate) bounds: Box<[Bound]>,
     pub condition: Option<Condition>,
+    /// In a reflexive later step of a chain: the inputs that the condition would have if the last two documents were
+    /// exchanged. Such a step has no twins, so these decide [`TwinTest::Mutual`].
+    pub(crate) mirrored_inputs: Option<Arc<[MirroredInput]>>,
     /// A total has one block, and bounds only on its root.
     pub(crate) total: Option<Arc<Total>>,
     /// The keys of `QUIET`. The period itself belongs to each subscription.
@@ -52,6 +57,48 @@ pub struct QueryKey {
     pub(crate) step_group: Option<SourceId>,
     /// The previous step, if that is in a step group.
     pub(crate) after: Option<GroupedStep>,
+}
+
+/// Where a value of [`QueryKey::mirrored_inputs`] is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct MirroredInput {
+    pub(crate) is_left: bool,
+    pub(crate) pattern_node: PatternNodeId,
+    pub(crate) operand: OperandId,
+}
+
+/// How a query treats a partner that is not later, and also matches the left block (`state/tuples/twins.rs`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TwinRule {
+    /// No `WHERE` tells the two roles apart, so such a document is no partner.
+    Heartbeats,
+    /// `WHERE` decides in a one-sided window. Two documents that would answer each other count in the order of their ids.
+    ByIds,
+    /// `WHERE` decides alone, in a window that reaches to both sides.
+    Ignored,
+}
+
+/// The twins that keep a document from being a partner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TwinTest {
+    Any,
+    /// Only a twin that has the left document as its partner.
+    Mutual,
+}
+
+impl TwinRule {
+    /// Returns the test for a pair with this gap. `id_order` compares the id of the left document with that of the right.
+    pub(crate) fn test(self, is_look_back: bool, gap: i64, id_order: impl FnOnce() -> Ordering) -> Option<TwinTest> {
+        match self {
+            _ if gap > 0 || (gap < 0 && is_look_back) => None,
+            TwinRule::Ignored => None,
+            TwinRule::ByIds if gap == 0 => {
+                let wrong_order = if is_look_back { Ordering::Less } else { Ordering::Greater };
+                (id_order() == wrong_order).then_some(TwinTest::Mutual)
+            }
+            TwinRule::ByIds | TwinRule::Heartbeats => Some(TwinTest::Any),
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -130,11 +177,11 @@ impl QueryKey {
         self.left.map(|left| (true, left)).into_iter().chain([(false, self.right)])
     }
 
-    /// How much earlier than the left side a partner may be; `None` if every partner is later.
+    /// How much earlier than the left side a partner may be; `None` if no partner is earlier.
     pub(crate) fn look_back(&self) -> Option<i64> {
         match self.kind {
             OperatorKind::Join => self.left.map(|_| self.window),
-            _ => (self.min_gap <= 0).then_some(-self.min_gap),
+            _ => (self.min_gap < 0).then_some(-self.min_gap),
         }
     }
 
@@ -143,9 +190,32 @@ impl QueryKey {
         self.window == 0 && self.min_gap < 0
     }
 
-    /// Whether a document at this gap is no partner if it also matches the left block (`state/tuples/twins.rs`).
-    pub(crate) fn excludes_twins_at(&self, gap: i64) -> bool {
-        gap == 0 || (gap < 0 && !self.is_look_back())
+    pub(crate) fn twin_rule(&self) -> TwinRule {
+        let inputs = self.condition.as_ref().map_or(&[][..], |condition| &condition.form.inputs);
+        if !inputs.iter().any(|input| input.is_left) || inputs.iter().all(|input| input.is_left) {
+            TwinRule::Heartbeats
+        } else if self.min_gap < 0 && self.window > 0 {
+            TwinRule::Ignored
+        } else {
+            TwinRule::ByIds
+        }
+    }
+
+    /// Returns false only if no twin can keep two tuples from being a pair of `FOLLOWED BY`.
+    pub(super) fn may_have_twins(&self, parts: &Parts, paths: &Paths) -> bool {
+        let block = |source: SourceId| match &parts.sources[source].kind {
+            SourceKind::Pattern { stream, path } => {
+                Some((stream.as_deref(), document_element(paths.get(*path).query())))
+            }
+            _ => None,
+        };
+        let Some((left, right)) = self.left.and_then(block).zip(block(self.right)) else { return false };
+        self.kind == OperatorKind::FollowedBy
+            && self.min_gap <= 0
+            && self.twin_rule() != TwinRule::Ignored
+            && !self.has_mention(parts)
+            && left.0.zip(right.0).is_none_or(|(left_stream, right_stream)| left_stream == right_stream)
+            && left.1.zip(right.1).is_none_or(|(left_name, right_name)| left_name == right_name)
     }
 
     /// The largest distance in time between the left side and a partner.
@@ -159,11 +229,16 @@ impl QueryKey {
         self.is_reflexive && self.condition.is_none()
     }
 
-    /// The two ends of a window with a lower bound, as bounds on the gap of a pair. A plain window has none.
+    /// Whether the window begins elsewhere than at the left tuple, or just after it.
+    pub(crate) fn has_lower_bound(&self) -> bool {
+        !(0..=STRICTLY_LATER).contains(&self.min_gap)
+    }
+
+    /// The two ends of a window with a lower bound, as bounds on the gap of a pair.
     pub(crate) fn gap_bounds(&self) -> impl Iterator<Item = Bound> + use<> {
         let ends = [(Dimension::GAP, self.min_gap), (Dimension::COMPLEMENTED_GAP, !self.window)];
         let bounds = ends.map(|(dimension, min)| Bound { dimension, min });
-        (self.min_gap != STRICTLY_LATER).then_some(bounds).into_iter().flatten()
+        self.has_lower_bound().then_some(bounds).into_iter().flatten()
     }
 
     pub(crate) fn bounds_of(&self, is_left: bool) -> &[Bound] {
@@ -204,6 +279,8 @@ pub struct Query {
     /// Whether different pairs of tuples can have the same outputs, so that results must be deduplicated.
     pub(crate) may_repeat: bool,
     pub(crate) outputs_only_roots: bool,
+    /// See [`QueryKey::may_have_twins`].
+    pub(crate) may_have_twins: bool,
     /// The population version that introduced the query.
     pub(crate) since: u64,
     /// The streams of the query's blocks, including those of earlier steps.

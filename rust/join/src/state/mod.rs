@@ -5,6 +5,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod hot_keys;
+pub(crate) mod lineage;
 pub(crate) mod partition;
 pub mod results;
 pub(crate) mod screening;
@@ -27,6 +28,7 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet, HashTable};
 use hot_keys::slow_searches::SlowSearches;
 use hot_keys::statistics::{HOT_KEY_BYTES, HotKey, SORTED_POSTING_BYTES};
+use lineage::Lineage;
 use partition::Partition;
 use settings::Settings;
 use smallvec::SmallVec;
@@ -120,7 +122,7 @@ pub(crate) struct State {
     /// The keys of late documents that could have changed a quiet period or a general `HAVING`.
     pub(crate) missed: MissedDocuments,
     publishers: Publishers,
-    /// Warnings about pairs that only equal timestamps have prevented.
+    /// Warnings about pairs that only equal timestamps or ids have prevented.
     pub(crate) ties: TieWarnings,
     pub(crate) slow_searches: SlowSearches,
     /// Warnings about values that a `WHERE` cannot convert.
@@ -134,6 +136,7 @@ pub(crate) struct State {
     /// matches of that document quickly (`tuples/twins.rs`). Some may have expired.
     siblings: HashMap<DocumentId, Vec<TupleId>, FixedState>,
     documents_by_name: HashTable<DocumentId>,
+    pub(crate) lineage: Lineage,
     /// Set if this state belongs to a bucket.
     pub(crate) partition: Option<Box<dyn Partition>>,
     pub(crate) last_serial: u64,
@@ -194,6 +197,7 @@ impl State {
             late_documents: HashMap::default(),
             siblings: HashMap::default(),
             documents_by_name: HashTable::new(),
+            lineage: Lineage::default(),
             partition: None,
             last_serial: 0,
             stored_bytes: 0,
@@ -224,7 +228,7 @@ impl State {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.tuple_bytes() + self.timers.memory_bytes() + self.missed.memory_bytes()
+        self.tuple_bytes() + self.timers.memory_bytes() + self.missed.memory_bytes() + self.lineage.memory_bytes()
     }
 
     /// The size of the tuples with their documents and values.

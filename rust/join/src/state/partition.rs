@@ -5,6 +5,7 @@
 //! results that an earlier batch has emitted. `buckets/partition.rs` has the only implementation. The trait keeps the
 //! operators independent of that folder.
 
+use super::lineage::Sources;
 use super::results::query_result::QueryResult;
 use super::results::reported_absence::ReportedAbsence;
 use super::tuples::tuple::Tuple;
@@ -106,6 +107,9 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
 
     /// The last watermark at which a later batch needs the tuple to derive its deadlines again.
     fn needed_for_deadlines_until(&self, tuple: &Tuple, values: &Values) -> Option<i64>;
+
+    /// The sources of a document that an earlier batch has derived. Any other document has none.
+    fn stored_sources(&self, time: i64, id: &str) -> Sources;
 
     /// Whether a timer of an earlier batch has emitted the result with this id.
     fn was_emitted(&self, id: &[u8; 16]) -> bool;

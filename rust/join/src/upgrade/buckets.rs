@@ -6,11 +6,13 @@
 //! | 2 | 0.3.0 to 0.5.0 | no names of quiet groups, and in release 0.3.0 no meanings |
 //! | 3 | 0.5.0 | no placements |
 //! | 4 | 0.6.0 | no placement has optional tests |
+//! | 5 | 0.7.0 | a plain window excludes its start (`windows.rs`) |
 
 use super::layouts::read_split_layout;
 use super::records::{LegacyNames, LegacyRecords};
 use super::root_paths::find_in_only_stream;
 use super::times::{complete_watermarks, convert_bucket_watermarks, is_former};
+use super::windows::{renamed_parts, with_current_meanings};
 use crate::buckets::plan::edge_names;
 use crate::buckets::saved_plan::{self, PlanEntry, SavedPlan, identity, read_hash};
 use crate::buckets::segment;
@@ -38,20 +40,28 @@ pub fn partition_plan(
     lost_plans: u64,
 ) -> Read<PartitionPlan> {
     let former = former.map_or_else(|| Ok(SavedPlan::empty(lost_plans)), |saved| read_plan(&population, saved))?;
-    PartitionPlan::new(population, former, may_change, Arc::new(LegacyRecords::default()))
+    let last_with_former_names = former.last_with_former_names;
+    let mut plan = PartitionPlan::new(population, former, may_change, Arc::new(LegacyRecords::default()))?;
+    if last_with_former_names > 0 {
+        let renamed = renamed_parts(plan.population());
+        plan.names.add_aliases(&renamed, last_with_former_names);
+    }
+    Ok(plan)
 }
 
 fn read_plan(population: &Population, saved: &[u8]) -> Read<SavedPlan> {
     const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
     let (magic, content) = saved.split_first_chunk().ok_or(FOREIGN)?;
     let reader = &mut Reader::new(content);
-    match magic {
-        saved_plan::MAGIC | b"SDXPLAN4" => SavedPlan::read(reader, read_split_layout),
+    let plan = match magic {
+        saved_plan::MAGIC => return SavedPlan::read(reader, read_split_layout),
+        b"SDXPLAN5" | b"SDXPLAN4" => SavedPlan::read(reader, read_split_layout),
         b"SDXPLAN3" => read_unplaced_plan(reader, true),
         b"SDXPLAN2" => read_unplaced_plan(reader, false),
         b"SDXPLAN1" => read_unplaced_plan(reader, false).map(|plan| with_current_keys(population, plan)),
         _ => Err(FOREIGN),
-    }
+    };
+    Ok(with_current_meanings(population, plan?))
 }
 
 fn read_unplaced_plan(reader: &mut Reader<'_>, has_quiet_names: bool) -> Read<SavedPlan> {
@@ -65,7 +75,12 @@ fn read_unplaced_plan(reader: &mut Reader<'_>, has_quiet_names: bool) -> Read<Sa
         entry.quiet_names = reader.list(Reader::read_u64)?;
     }
     let last_without_beginning = if reader.is_empty() { version } else { reader.read_u64()? };
-    Ok(SavedPlan { version, last_without_beginning, entries: entries.into_iter().collect() })
+    Ok(SavedPlan {
+        version,
+        last_without_beginning,
+        last_with_former_names: version,
+        entries: entries.into_iter().collect(),
+    })
 }
 
 /// Renames the edges in the keys of a plan of format 1.

@@ -5,14 +5,14 @@
 //!
 //! | data | entry | conversions |
 //! |---|---|---|
-//! | saved states | [`restore`] | `states.rs`, `thresholds.rs`, `totals.rs`, `series.rs`, `steps.rs`, `times.rs` |
+//! | saved states | [`restore`] | `states.rs`, `thresholds.rs`, `totals.rs`, `series.rs`, `steps.rs`, `times.rs`, `windows.rs` |
 //! | placements in states, plans, indexes and logs | [`index_placements`], [`placed`] | `layouts.rs`, `split.rs` |
 //! | batches that Spark's driver logged without placements | [`logged_placements`], [`logged_witnesses`] | `logged_batches.rs` |
-//! | the plans, segments and times of buckets | [`partition_plan`], [`segment`], [`watermarks`], [`firing_progress`] | `buckets.rs`, `records.rs` |
+//! | the plans, segments and times of buckets | [`partition_plan`], [`segment`], [`watermarks`], [`firing_progress`] | `buckets.rs`, `records.rs`, `windows.rs` |
 //!
-//! Three kinds of data cannot be converted once and for all, and `ARCHITECTURE.md` says why. For them, the door hands an
-//! object to the code below: a splitter for the layout of a subscription, a converter for the records of a bucket, and
-//! a rule for the aliases of possible losses.
+//! Four kinds of data cannot be converted once and for all, and `ARCHITECTURE.md` says why. For them, the door hands an
+//! object to the code below: a splitter for the layout of a subscription, a converter for the records of a bucket,
+//! a rule for the aliases of possible losses, and aliases for the names of partial matches.
 
 mod buckets;
 mod layouts;
@@ -26,6 +26,7 @@ mod steps;
 mod thresholds;
 mod times;
 mod totals;
+mod windows;
 
 pub use buckets::{firing_progress, partition_plan, segment, watermarks, with_family_members};
 pub use layouts::{index_placements, placed};

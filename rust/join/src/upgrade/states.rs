@@ -9,11 +9,12 @@
 //! | 5 | 0.4.0 | no shared texts, pattern tables, step groups or log of quiet periods |
 //! | 6 | 0.5.0 | no beginnings, no versions of seen documents and possible losses, no variants and no sets of numbers |
 //! | 7 | 0.6.0 | no optional tests, and three measures or none for each value of a total (`series.rs`) |
+//! | 8 | 0.7.0 | a plain window excludes its start (`windows.rs`) |
 
 use super::layouts::read_split_layout;
 use super::thresholds::{SharedThresholds, TupleMerger, Upgrade};
 use super::times::{complete_watermarks, convert_state_watermarks, is_former};
-use super::{root_paths, steps, totals};
+use super::{root_paths, steps, totals, windows};
 use crate::engine::Engine;
 use crate::engine::saved::restore::{
     ContinuedSubscriptions, DroppedSubscriptions, Restoration, SavedHead, SavedSubscription, SavedTables,
@@ -42,10 +43,11 @@ enum Format {
     PatternTables,
     Beginnings,
     OptionalTests,
+    InclusiveWindows,
 }
 
 /// The magic string and the seed of the checksum of each format.
-const FORMATS: [(&[u8; 8], Option<u64>, Format); 8] = [
+const FORMATS: [(&[u8; 8], Option<u64>, Format); 9] = [
     (b"SDXJOIN1", None, Format::First),
     (b"SDXJOIN2", Some(0), Format::Checksum),
     (b"SDXJOIN3", Some(3), Format::SharedThresholds),
@@ -53,7 +55,8 @@ const FORMATS: [(&[u8; 8], Option<u64>, Format); 8] = [
     (b"SDXJOIN5", Some(5), Format::StreamSets),
     (b"SDXJOIN6", Some(6), Format::PatternTables),
     (b"SDXJOIN7", Some(7), Format::Beginnings),
-    (MAGIC, Some(SEED), Format::OptionalTests),
+    (b"SDXJOIN8", Some(8), Format::OptionalTests),
+    (MAGIC, Some(SEED), Format::InclusiveWindows),
 ];
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -156,6 +159,9 @@ fn read_state(
     let upgrade =
         if format < Format::SharedThresholds { Upgrade::new(population, SharedThresholds::None) } else { None };
     let named = upgrade.as_ref().map_or(&*population, |upgrade| &upgrade.legacy);
+    if format < Format::InclusiveWindows {
+        windows::convert_tables(named, &mut tables);
+    }
     let mut restoration = Restoration::begin(&mut engine.state, population, named, head, tables, continued)?;
     // Tuples of an unknown source are dropped, which is right only if a subscription is gone. But release 0.3.0 could
     // also save the tuples of a removed join under the name of a total that had reused its id.
@@ -195,6 +201,9 @@ fn read_state(
     restoration.finish(engine, population)?;
     if lacks_root_paths {
         root_paths::find_in_state(population, engine);
+    }
+    if format < Format::InclusiveWindows {
+        engine.absence_operator().offer_earlier_replies(population);
     }
     Ok(dropped)
 }

@@ -4,7 +4,7 @@
 //! of a [`Restoration`]. After an error, the population and the engine must be dropped.
 
 use super::state::{
-    DATES, DEFERRED, FRONTIERS, LATE_DOCUMENTS, LOST_MEASURES, MISSED, PAUSES, POSSIBLE_LOSSES, QUIET_LOG,
+    DATES, DEFERRED, FRONTIERS, LATE_DOCUMENTS, LINEAGE, LOST_MEASURES, MISSED, PAUSES, POSSIBLE_LOSSES, QUIET_LOG,
     QUIET_PERIODS, REPORTED_ABSENCES, REPORTED_SILENCES, SEPARATE_STREAMS, SINCE, TOTALS, UNCERTAIN, WATCHES,
     WHOLE_SET_TAG,
 };
@@ -106,8 +106,8 @@ pub(crate) fn read_document_identity(reader: &mut Reader<'_>) -> Read<DocumentId
 
 /// The tables to whose positions the tuples and sections refer.
 pub(crate) struct SavedTables<'b> {
-    sources: Vec<StableName>,
-    pattern_nodes: Vec<StableName>,
+    pub(crate) sources: Vec<StableName>,
+    pub(crate) pattern_nodes: Vec<StableName>,
     pub(crate) operands: Vec<StableName>,
     /// The stream, the id and the timestamp.
     pub(crate) documents: Vec<(Option<Arc<str>>, Arc<str>, i64)>,
@@ -314,6 +314,7 @@ impl<'b> Restoration<'b> {
                 .state
                 .lost_measures
                 .restore(section, &engine.state.values.sets, |id| number(IdKind::Operand, id))?,
+            LINEAGE => engine.state.lineage.restore(section)?,
             MISSED => engine.state.missed.restore(section, population.stream_sets())?,
             LATE_DOCUMENTS => {
                 while !section.is_empty() {

@@ -23,9 +23,9 @@ use hashbrown::HashMap;
 use sardonyx_index::bytes::Writer;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-pub(crate) const MAGIC: &[u8; 8] = b"SDXJOIN8";
+pub(crate) const MAGIC: &[u8; 8] = b"SDXJOIN9";
 /// Seeds the checksum, so that a damaged magic string does not pass for that of another format.
-pub(crate) const SEED: u64 = 8;
+pub(crate) const SEED: u64 = 9;
 pub(crate) const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 pub(super) const WATCHES: u32 = 1;
@@ -50,6 +50,8 @@ pub(super) const MISSED: u32 = 13;
 pub(super) const SEPARATE_STREAMS: u32 = 14;
 pub(super) const QUIET_LOG: u32 = 15;
 pub(super) const LOST_MEASURES: u32 = 16;
+/// The sources of derived documents.
+pub(super) const LINEAGE: u32 = 17;
 /// The keys of the documents that state only a date.
 pub(super) const DATES: u32 = 20;
 
@@ -161,6 +163,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (LATE_DOCUMENTS, late),
         (DEFERRED, deferred),
         (UNCERTAIN, uncertain),
+        (LINEAGE, engine.state.save_lineage()),
         (MISSED, engine.state.missed.save()),
         (REPORTED_SILENCES, engine.absences.watches.silences.save()),
         (REPORTED_ABSENCES, engine.absences.reported.save(population)),

@@ -12,6 +12,7 @@ use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::patterns::measures::Measure;
 use crate::plan::population::Population;
+use crate::plan::query::TwinRule;
 use crate::state::tuples::tuple::NOT_POSTED;
 use crate::state::tuples::twins::is_twin;
 use crate::state::uncertainty::ties::Obstacle;
@@ -190,6 +191,8 @@ impl AbsenceOperator<'_> {
                 return;
             } else if is_next {
                 time <= watch.end && self.state.tuples[left].time < time
+            } else if self.state.are_source_and_result(&self.state.tuples[left], &self.state.tuples[right]) {
+                false
             } else if time <= self.state.tuples[left].time {
                 self.has_overtaken(id, right) || self.is_within_look_back(population, id, right)
             } else {
@@ -286,6 +289,22 @@ impl AbsenceOperator<'_> {
         twins
     }
 
+    /// Returns the other tuples of a request's document that have the source of `right`, and so may answer the twins of
+    /// `right`. Their own twins are included.
+    fn own_replies(&mut self, population: &Population, left: TupleId, right: TupleId) -> BTreeSet<TupleId> {
+        let (request, source) = (&self.state.tuples[left], self.state.tuples[right].source);
+        let Some(watch_plan) = population.watch_plan(request.source) else { return BTreeSet::new() };
+        let mut replies =
+            self.state.posted_twins(population, source, request, &self.rarest_operands(watch_plan, left, true));
+        replies.remove(&left);
+        for reply in replies.clone() {
+            if self.state.are_siblings(&self.state.tuples[left], &self.state.tuples[reply]) {
+                replies.extend(self.twins_against(population, left, reply));
+            }
+        }
+        replies
+    }
+
     /// Adds a right tuple to a watch if it settles another query, drops the partners that no longer matter, and moves
     /// the timer.
     fn add_partner(&mut self, population: &Population, id: WatchId, right: TupleId) {
@@ -302,12 +321,20 @@ impl AbsenceOperator<'_> {
         let shapes = shapes_of(population, left.source, watch.awaited);
         let is_late = self.cannot_renew(left, &self.state.tuples[right], watch.stream_set);
         let needs_twins = is_earlier || is_late || (gap == 0 && shapes.iter().any(|shape| shape.is_look_back));
-        let twins = if needs_twins { self.twins_against(population, watch.left, right) } else { BTreeSet::new() };
+        let may_be_mutual = gap == 0
+            && left.roots.len() == 1
+            && shapes.iter().any(|shape| shape.twin_rule == TwinRule::ByIds)
+            && !self.state.shares_document(left, &self.state.tuples[right]);
+        let request = watch.left;
+        let twins = if needs_twins { self.twins_against(population, request, right) } else { BTreeSet::new() };
+        let own_replies = if may_be_mutual { self.own_replies(population, request, right) } else { BTreeSet::new() };
         let watch = &self.watches.by_id[id];
         let left = &self.state.tuples[watch.left];
         let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
-        let new_twins = twins.into_iter().filter(|twin| watch.partners.iter().all(|partner| partner.tuple != *twin));
-        partners.extend(new_twins.map(|tuple| Partner { tuple, is_waiting: false, credit }));
+        let evidence =
+            twins.into_iter().map(|tuple| (tuple, credit)).chain(own_replies.into_iter().map(|tuple| (tuple, 0)));
+        let evidence = evidence.filter(|(tuple, _)| watch.partners.iter().all(|partner| partner.tuple != *tuple));
+        partners.extend(evidence.map(|(tuple, credit)| Partner { tuple, is_waiting: false, credit }));
         // A twin may be a partner itself, so it is evaluated together with the new tuple.
         let (known, new) = (watch.partners.len(), partners.len());
         partners.push(Partner { tuple: right, is_waiting: false, credit });

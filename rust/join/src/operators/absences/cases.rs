@@ -13,13 +13,10 @@ use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
 use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, VERSION_AXIS, WINDOW_AXIS, covers};
 use crate::plan::absences::shapes::{Shape, ShapeMember};
-use crate::plan::conditions::Coordinates;
-use crate::plan::patterns::measures::{Measure, Reach};
-use crate::plan::query::STRICTLY_LATER;
+use crate::plan::patterns::measures::Reach;
+use crate::plan::query::{STRICTLY_LATER, TwinRule, TwinTest};
 use crate::state::tuples::tuple::Tuple;
-use crate::state::tuples::twins::is_twin;
 use smallvec::SmallVec;
-use std::rc::Rc;
 use std::sync::Arc;
 
 const MATCH_COST: u64 = 10;
@@ -39,9 +36,8 @@ pub(super) struct RowMatch<'c> {
     pub(super) block_point: Reach,
     /// The queries whose `WHERE` it satisfies as well. `None` if there are none.
     pub(super) satisfied: Option<Region<'c>>,
-    /// Each point reaches the queries whose left block the same document matches with this key. For those, the row is
-    /// no partner.
-    pub(super) twins: Vec<Reach>,
+    /// The queries for which a twin keeps the row from being a partner (`state/tuples/twins.rs`).
+    pub(super) twins: Vec<Region<'c>>,
     /// Whether this is a *near miss*, which came at most `grace` too early, has an `error`, or is a late request. It
     /// settles no query, but makes an absence uncertain.
     pub(super) is_near_miss: bool,
@@ -129,7 +125,7 @@ impl Case<'_> {
                 && !partly_settled.iter().any(|(point, twins, with_terms)| {
                     covers(&point.limits, corners.1, &wanted)
                         && point.sets_cover(corners)
-                        && !twins.iter().any(|twin| twin.may_reach(corners))
+                        && !twins.iter().any(|twin| twin.may_meet(corners, self.allowance))
                         && with_terms.is_none_or(|region| region.decide_terms(corners, self.allowance) == Some(true))
                 })
         };
@@ -154,11 +150,12 @@ impl Case<'_> {
                 && region.decide_terms(corners, self.allowance) != Some(false)
         };
         let cost = self.shape.members.search_where(&wanted, &[], may_hold, |member, point: &[i64]| {
-            if point[WINDOW_AXIS] == !window && !row_match.twins.iter().any(|twin| twin.may_reach((point, point))) {
+            if point[WINDOW_AXIS] == !window {
                 found.push((member, Point::from_slice(point)));
             }
             window
         });
+        found.retain(|(_, point)| !row_match.twins.iter().any(|twin| twin.may_meet((point, point), self.allowance)));
         for (member, point) in found {
             let error =
                 if region.terms.is_some() { region.term_error(&point, self.allowance) } else { Some(error.clone()) };
@@ -263,7 +260,6 @@ impl AbsenceOperator<'_> {
         }
         right_rows.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
         let first_right = FIRST_BOUND_AXIS + shape.left.measure_count();
-        let first_constant = shape.first_condition_axis();
         for rows in shape.left.requests(&mut left_rows) {
             let row = &rows[0];
             if self
@@ -290,22 +286,30 @@ impl AbsenceOperator<'_> {
                     gap = gap.max(STRICTLY_LATER);
                 }
                 // A reply in the document of its request answers nothing, but makes the absence uncertain.
-                let is_sibling = gap == 0 && !is_next && self.state.are_siblings(left, tuple);
-                if gap == 0 && (shape.is_look_back || is_sibling) && shape.is_reflexive {
+                let is_sibling = gap == 0 && !is_next && self.state.shares_document(left, tuple);
+                if is_sibling && (shape.is_reflexive || !self.state.are_siblings(left, tuple)) {
                     continue;
                 }
-                let twins = if gap > 0 || (gap < 0 && shape.is_look_back) {
-                    Vec::new()
-                } else if is_sibling {
-                    // The request is a twin of every such reply, so only the node of the reply counts as evidence.
-                    let has_same_root =
-                        |other: &&Partner| self.state.tuples[other.tuple].roots[0].root == tuple.roots[0].root;
-                    let same_node: SmallVec<[Partner; 2]> = partners.iter().filter(has_same_root).copied().collect();
-                    self.twin_points(shape, left, tuple, &same_node, shape.right.key(right), allowance)?
-                } else {
-                    self.twin_points(shape, left, tuple, partners, shape.right.key(right), allowance)?
+                let key = shape.right.key(right);
+                let rule = if is_sibling { TwinRule::Heartbeats } else { shape.twin_rule };
+                let test = rule.test(shape.is_look_back, gap, || self.state.id_order(left, tuple));
+                let twins = match test {
+                    None => Vec::new(),
+                    Some(TwinTest::Any) if gap == 0 && shape.is_look_back && shape.is_reflexive => continue,
+                    Some(TwinTest::Any) if is_sibling => {
+                        // The request is a twin of every such reply, so only the node of the reply counts as evidence.
+                        let has_same_root =
+                            |other: &&Partner| self.state.tuples[other.tuple].roots[0].root == tuple.roots[0].root;
+                        let same_node: SmallVec<[Partner; 2]> =
+                            partners.iter().filter(has_same_root).copied().collect();
+                        self.twin_regions(shape, left, tuple, &same_node, key, allowance)?
+                    }
+                    Some(TwinTest::Any) => self.twin_regions(shape, left, tuple, partners, key, allowance)?,
+                    Some(TwinTest::Mutual) => {
+                        self.mutual_regions(shape, [(left, row), (tuple, right)], partners, allowance)?
+                    }
                 };
-                if twins.iter().any(|twin| twin.reaches_all(shape.members.corners())) {
+                if Region::any_covers(&twins, shape) {
                     continue;
                 }
                 let mut block_point = unrestricted_point(shape, gap.min(tuple.time - left.time), tuple.version);
@@ -315,38 +319,8 @@ impl AbsenceOperator<'_> {
                 if !block_point.sets.is_empty() && !left_point.sets.is_empty() {
                     shape.drop_implied_sets(&left_point, &mut block_point);
                 }
-                let (mut satisfied, mut unknown) = (Some(Region::from(block_point.clone())), None);
-                if let Some(form) = &shape.form {
-                    let texts = form.inputs.iter().map(|input| {
-                        let (layout, row) = if input.is_left { (&shape.left, row) } else { (&shape.right, right) };
-                        layout.value(row, input.operand).map_or("", |value| self.state.values.verbatim(value))
-                    });
-                    let texts: SmallVec<[&str; 4]> = texts.collect();
-                    let point = |measures: Coordinates| {
-                        let mut point = block_point.clone();
-                        point.restrict(first_constant, measures.into_iter().map(Measure::UpTo));
-                        Region::from(point)
-                    };
-                    if let Some(terms) = &shape.terms {
-                        let mut test = terms.test(&texts);
-                        // An absence also needs the conditions that are unknown, which filters do not report.
-                        if is_next {
-                            allowance.0 -= test.preselect(allowance.0);
-                        }
-                        let test = Rc::new(test);
-                        let region = |admits_unknown| Region {
-                            point: block_point.clone(),
-                            terms: Some((test.clone(), admits_unknown)),
-                        };
-                        satisfied = Some(region(false));
-                        unknown = (!is_next).then(|| (region(true), Arc::default()));
-                    } else {
-                        let evaluated = form.evaluate(&texts, &mut allowance.0)?;
-                        satisfied = evaluated.measures.map(point);
-                        unknown =
-                            evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));
-                    }
-                }
+                let texts = self.input_texts(shape, row, right);
+                let (satisfied, unknown) = Region::of_condition(shape, &block_point, &texts, is_next, allowance)?;
                 let mut row_match = RowMatch {
                     partner: *partner,
                     gap,
@@ -368,21 +342,26 @@ impl AbsenceOperator<'_> {
                 if (-self.state.settings.grace_us..=0).contains(&gap) && !shape.is_reflexive {
                     let mut near = RowMatch { is_near_miss: true, ..row_match.clone() };
                     near.satisfied.iter_mut().for_each(|region| region.point.limits[MIN_GAP_AXIS] = STRICTLY_LATER);
-                    matches.push(near);
+                    // A document of the same kind as the request has not come too early.
+                    if test != Some(TwinTest::Any) && rule != TwinRule::Heartbeats {
+                        near.twins = self.twin_regions(shape, left, tuple, partners, key, allowance)?;
+                    }
+                    if !Region::any_covers(&near.twins, shape) {
+                        matches.push(near);
+                    }
                 }
                 if is_sibling {
                     continue;
                 }
-                if gap > 0 && !is_next && self.cannot_renew(left, tuple, shape.stream_set) {
+                let follows = gap > 0 || (gap == 0 && rule == TwinRule::ByIds && !shape.is_look_back);
+                if follows && !is_next && self.cannot_renew(left, tuple, shape.stream_set) {
+                    let late_request =
+                        RowMatch { is_near_miss: true, gap: gap.max(STRICTLY_LATER), ..row_match.clone() };
                     if shape.is_reflexive {
-                        row_match.is_near_miss = true;
+                        row_match = late_request;
                     } else {
-                        let twins =
-                            self.twin_points(shape, left, tuple, partners, shape.right.key(right), allowance)?;
-                        if !twins.is_empty() {
-                            matches.push(RowMatch { is_near_miss: true, ..row_match.clone() });
-                        }
-                        row_match.twins = twins;
+                        row_match.twins = self.twin_regions(shape, left, tuple, partners, key, allowance)?;
+                        matches.extend((!row_match.twins.is_empty()).then_some(late_request));
                     }
                 }
                 matches.push(row_match);
@@ -393,36 +372,18 @@ impl AbsenceOperator<'_> {
         Some(())
     }
 
-    /// Computes [`RowMatch::twins`] for a right tuple and a key. The twins are among the partners, which include that
-    /// tuple.
-    pub(super) fn twin_points(
-        &self,
-        shape: &Shape,
-        left: &Tuple,
-        right: &Tuple,
-        partners: &[Partner],
-        key: &[ValueId],
-        allowance: &mut Allowance,
-    ) -> Option<Vec<Reach>> {
-        let mut points = Vec::new();
-        let partners = if shape.left.mention_position.is_some() { &[] } else { partners };
-        for twin in partners
-            .iter()
-            .map(|partner| &self.state.tuples[partner.tuple])
-            .filter(|tuple| is_twin(tuple, left.source, right))
-        {
-            for row in shape.left.rows(twin, allowance)?.iter().filter(|row| shape.left.key(row) == key) {
-                let mut point = unrestricted_point(shape, 0, i64::MAX.cast_unsigned());
-                point.restrict(FIRST_BOUND_AXIS, shape.left.measures(row, &self.state.values));
-                points.push(point);
-            }
-        }
-        Some(points)
+    /// Returns the inputs of a shape's condition in a left and a right row.
+    pub(super) fn input_texts(&self, shape: &Shape, left: &TupleRow, right: &TupleRow) -> SmallVec<[&str; 4]> {
+        let texts = shape.form.iter().flat_map(|form| &form.inputs).map(|input| {
+            let (layout, row) = if input.is_left { (&shape.left, left) } else { (&shape.right, right) };
+            layout.value(row, input.operand).map_or("", |value| self.state.values.verbatim(value))
+        });
+        texts.collect()
     }
 }
 
 /// Returns a point that reaches all bounds, the windows of at least `gap`, and the queries that existed at `version`.
-fn unrestricted_point(shape: &Shape, gap: i64, version: u64) -> Reach {
+pub(super) fn unrestricted_point(shape: &Shape, gap: i64, version: u64) -> Reach {
     let mut point = Reach::everything(shape.members.corners().0.len());
     (point.limits[WINDOW_AXIS], point.limits[VERSION_AXIS]) = (!gap, version.cast_signed());
     point

@@ -111,11 +111,11 @@ impl AbsenceOperator<'_> {
         }
     }
 
-    /// Whether a later reply was too late to open deadlines like that of `request`. No late document continues a chain.
+    /// Whether a reply that is not earlier was too late to open deadlines like that of `request`. No late document continues a chain.
     #[inline]
     pub(super) fn cannot_renew(&self, request: &Tuple, reply: &Tuple, set: StreamSetId) -> bool {
         self.state.is_late_for(reply, set)
-            && request.time < reply.time
+            && request.time <= reply.time
             && (request.roots.len() > 1 || !self.state.is_late_for(reply, HAS_DEADLINES))
     }
 

@@ -7,6 +7,7 @@
 
 use super::AbsenceOperator;
 use super::arrival::shapes_of;
+use super::regions::Region;
 use super::rows::Allowance;
 use super::watches::Partner;
 use crate::ids::{TupleId, ValueId};
@@ -16,12 +17,13 @@ use crate::plan::absences::shapes::{Awaited, Shape, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::patterns::measures::Reach;
 use crate::plan::population::Population;
-use crate::plan::query::STRICTLY_LATER;
+use crate::plan::query::{STRICTLY_LATER, TwinRule};
 use crate::state::State;
 use crate::state::hot_keys::key_index::{IndexNode, IndexPurpose, KeyIndex, Regrouping};
 use crate::state::hot_keys::summary_pairs::{NewTuple, SummaryPair};
 use crate::state::tuples::tuple::Tuple;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Either the `NEXT` queries or the absences between two sources.
@@ -54,7 +56,7 @@ impl<'p> QueriesBetween<'p> {
             return false;
         }
         let may_satisfy = |shape: &Arc<Shape>| {
-            if shape.is_look_back && shape.is_reflexive && min_gap >= 0 {
+            if shape.is_look_back && shape.is_reflexive && shape.twin_rule == TwinRule::Heartbeats && min_gap >= 0 {
                 return false;
             }
             let bounds = &shape.members.corners().0[shape.first_condition_axis()..];
@@ -116,10 +118,38 @@ impl AbsenceOperator<'_> {
         operands: &[OperandId],
         is_left: bool,
     ) {
-        let (tuple, mut found) = (&self.state.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
         let longest = if self.waiting.has_plain_gaps() { watch_plan.max_window } else { i64::MAX };
         // A request that has waited in an input may be later than its reply by any time.
         let shortest = if is_left || self.watches.waited.is_empty() { self.shortest_gap(watch_plan) } else { i64::MIN };
+        self.match_within(population, id, operands, is_left, (shortest, longest));
+    }
+
+    /// Offers each open absence the stored replies that are not later than its request. Offering a reply twice changes
+    /// nothing.
+    pub(crate) fn offer_earlier_replies(&mut self, population: &Population) {
+        let watches = self.watches.by_id.iter().map(|(_, watch)| watch);
+        let requests =
+            watches.filter(|watch| watch.packed.is_empty() && !watch.awaited.is_next).map(|watch| watch.left);
+        for request in BTreeSet::from_iter(requests) {
+            if let Some(watch_plan) = population.watch_plan(self.state.tuples[request].source) {
+                let operands = self.rarest_operands(watch_plan, request, true);
+                self.state.ties.begin(population);
+                self.match_within(population, request, &operands, true, (self.shortest_gap(watch_plan), 0));
+            }
+        }
+        self.release_unpinned();
+    }
+
+    /// Like [`Self::match_stored_tuples`], for the pairs between a minimum and a maximum gap.
+    fn match_within(
+        &mut self,
+        population: &Population,
+        id: TupleId,
+        operands: &[OperandId],
+        is_left: bool,
+        (shortest, longest): (i64, i64),
+    ) {
+        let (tuple, mut found) = (&self.state.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
         let mut hot = Vec::new();
         for operand in operands.iter().copied() {
             let edges = &population.parts().operands[operand];
@@ -297,7 +327,9 @@ impl AbsenceOperator<'_> {
                     shortest = shortest.max(gap);
                 }
                 if other <= time && self.has_twins_for_all(population, left, right, queries) {
-                    index.narrow(position, Some((i64::MIN, other - i64::from(!awaited.is_next))));
+                    let may_tie =
+                        awaited.is_next || queries.absences.iter().any(|shape| shape.twin_rule == TwinRule::ByIds);
+                    index.narrow(position, Some((i64::MIN, other - i64::from(!may_tie))));
                 } else if let Some(id) = self.watches.find(left, awaited).filter(|_| !awaited.is_next) {
                     open = self.count_idle_visit(queries.shapes, (id, right), &mut idle_visits).or(open);
                 }
@@ -325,7 +357,7 @@ impl AbsenceOperator<'_> {
     }
 
     /// Whether the right document also matches the left block of every query, with the same key
-    /// (`state/tuples/twins.rs`). It then answers only earlier requests.
+    /// (`state/tuples/twins.rs`). It then answers no later request.
     fn has_twins_for_all(
         &mut self,
         population: &Population,
@@ -333,7 +365,7 @@ impl AbsenceOperator<'_> {
         right: TupleId,
         queries: &QueriesBetween<'_>,
     ) -> bool {
-        if queries.absences.iter().any(|shape| shape.is_look_back) {
+        if queries.absences.iter().any(|shape| shape.is_look_back || shape.twin_rule == TwinRule::Ignored) {
             return false;
         }
         let twins = self.twins_against(population, left, right).into_iter().chain([right]);
@@ -343,8 +375,8 @@ impl AbsenceOperator<'_> {
         queries.absences.iter().filter(|shape| !shape.is_reflexive).all(|shape| {
             let Some(rows) = shape.right.rows(reply, allowance) else { return false };
             rows.iter().all(|row| {
-                let points = self.twin_points(shape, request, reply, &twins, shape.right.key(row), allowance);
-                points.iter().flatten().any(|twin| twin.reaches_all(shape.members.corners()))
+                let regions = self.twin_regions(shape, request, reply, &twins, shape.right.key(row), allowance);
+                regions.is_some_and(|regions| Region::any_covers(&regions, shape))
             })
         })
     }

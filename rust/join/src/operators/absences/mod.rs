@@ -30,6 +30,7 @@ mod regions;
 mod rows;
 pub(crate) mod saved;
 pub(crate) mod silences;
+mod twins;
 mod watches;
 mod windows;
 

@@ -81,14 +81,15 @@ impl<'p> ClassAxes<'p> {
         group: Corners<'_>,
         allowance: &mut Allowance,
     ) -> PointSet {
+        let mut members_of = |region: &Region<'_>| {
+            PointSet::intersection([self.reached_by(&region.point), region.satisfied_terms(group, allowance)])
+        };
         let reached = match &row_match.satisfied {
             _ if is_next => self.reached_by(&row_match.block_point),
-            Some(region) => {
-                PointSet::intersection([self.reached_by(&region.point), region.satisfied_terms(group, allowance)])
-            }
+            Some(region) => members_of(region),
             None => return PointSet::constant(false),
         };
-        PointSet::intersection(row_match.twins.iter().map(|twin| !self.reached_by(twin)).chain([reached]))
+        PointSet::intersection(row_match.twins.iter().map(|twin| !members_of(twin)).chain([reached]))
     }
 
     /// The union of [`Self::settled_by`] for some rows. Returns `None` if that has too many parts.

@@ -3,8 +3,9 @@
 use super::rows::Allowance;
 use crate::collections::kd_tree::Corners;
 use crate::collections::point_sets::PointSet;
-use crate::plan::conditions::{Form, PairTest, VariantEvaluator};
-use crate::plan::patterns::measures::Reach;
+use crate::plan::absences::shapes::Shape;
+use crate::plan::conditions::{Coordinates, Form, PairTest, VariantEvaluator};
+use crate::plan::patterns::measures::{Measure, Reach};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -27,7 +28,52 @@ fn evaluator(allowance: &mut Allowance) -> impl VariantEvaluator {
     |_, form: &Form, values: &[&str]| form.evaluate(values, &mut allowance.0)
 }
 
-impl Region<'_> {
+/// The queries whose `WHERE` holds, and those for which it may be unknown, with the error.
+pub(super) type Outcomes<'r> = (Option<Region<'r>>, Option<(Region<'r>, Arc<str>)>);
+
+impl<'r> Region<'r> {
+    /// Evaluates the condition of a shape for the inputs `texts`, among the queries that `block_point` reaches. Returns
+    /// `None` if the allowance runs out.
+    #[inline]
+    pub(super) fn of_condition(
+        shape: &'r Shape,
+        block_point: &Reach,
+        texts: &[&'r str],
+        is_next: bool,
+        allowance: &mut Allowance,
+    ) -> Option<Outcomes<'r>> {
+        let Some(form) = &shape.form else { return Some((Some(block_point.clone().into()), None)) };
+        if let Some(terms) = &shape.terms {
+            let mut test = terms.test(texts);
+            // An absence also needs the conditions that are unknown, which filters do not report.
+            if is_next {
+                allowance.0 -= test.preselect(allowance.0);
+            }
+            let test = Rc::new(test);
+            let region =
+                |admits_unknown| Region { point: block_point.clone(), terms: Some((test.clone(), admits_unknown)) };
+            return Some((Some(region(false)), (!is_next).then(|| (region(true), Arc::default()))));
+        }
+        let region = |measures: Coordinates| {
+            let mut point = block_point.clone();
+            point.restrict(shape.first_condition_axis(), measures.into_iter().map(Measure::UpTo));
+            Region::from(point)
+        };
+        let evaluated = form.evaluate(texts, &mut allowance.0)?;
+        let unknown = evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (region(measures), error));
+        Some((evaluated.measures.map(region), unknown))
+    }
+
+    /// Returns true only if one of the regions has all queries of the shape.
+    pub(super) fn any_covers(regions: &[Region<'_>], shape: &Shape) -> bool {
+        regions.iter().any(|region| region.terms.is_none() && region.point.reaches_all(shape.members.corners()))
+    }
+
+    /// Returns false only if the region has no query in a box. The answer for a single point is exact.
+    pub(super) fn may_meet(&self, corners: Corners<'_>, allowance: &mut Allowance) -> bool {
+        self.point.may_reach(corners) && self.decide_terms(corners, allowance) != Some(false)
+    }
+
     /// Returns whether the terms hold for all queries in a box or for none; see [`PairTest::decide`].
     #[inline]
     pub(super) fn decide_terms(&self, corners: Corners<'_>, allowance: &mut Allowance) -> Option<bool> {

@@ -11,7 +11,7 @@ use crate::plan::budget::ResourceBudget;
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
-use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
+use crate::plan::query::{Query, QueryKey};
 use crate::plan::quiet::classes::QuietId;
 use crate::plan::registration::change_log::{LogPosition, QueryChange};
 use crate::state::hot_keys::summary_pairs::SummaryPair;
@@ -66,11 +66,11 @@ pub(super) struct CandidateQuery {
 /// that admit a gap are a prefix. After a registration, the decision is updated from the change log on its next use.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Decision {
-    /// Whether any query has been a look-back (`PRECEDED BY`).
-    pub(super) has_look_backs: bool,
-    /// The queries whose right tuple must be later.
+    /// Whether any forward query has admitted equal timestamps. Such pairs are never counted in bulk.
+    pub(super) admits_ties: bool,
+    /// The queries whose right tuple must not be earlier.
     pub(super) forward: SmallVec<[CandidateQuery; 1]>,
-    /// The queries whose right tuple may also be earlier or simultaneous, such as `JOIN`.
+    /// The queries whose right tuple may also be earlier, such as `JOIN`.
     pub(super) two_way: Vec<CandidateQuery>,
     /// The queries with thresholds or a lower bound, and no `WHERE`: forward at 0, and two-way at 1.
     pub(super) bounded: [BoundIndex<CandidateQuery>; 2],
@@ -146,10 +146,10 @@ impl Decision {
         self.is_countable &=
             !needs_proof && query.outputs_only_roots && !query.may_repeat && query.partial_match_source.is_none();
         self.is_countable &=
-            query.key.min_gap == STRICTLY_LATER && query.key.condition.is_none() && query.key.bounds.is_empty();
+            !query.key.has_lower_bound() && query.key.condition.is_none() && query.key.bounds.is_empty();
         self.is_countable &= !(population.publishes() && publishes());
         self.is_countable &= query.key.quiet.is_none();
-        self.has_look_backs |= query.key.is_look_back();
+        self.admits_ties |= query.key.min_gap == 0;
         (self.max_since, self.count) = (self.max_since.max(query.since), self.count + 1);
         CandidateQuery { window: query.key.max_distance(), query: id, since: query.since, needs_proof }
     }
@@ -282,7 +282,7 @@ impl Decision {
         self.conditioned.iter().any(|index| !index.is_empty())
     }
 
-    /// Returns false only if no pair from the two summaries satisfies a query, or would do so but for equal timestamps.
+    /// Returns false only if no pair from the two summaries satisfies a query.
     pub(super) fn may_hold(
         &self,
         population: &Population,
@@ -308,11 +308,17 @@ impl Decision {
                 && left.measures_with(right).is_none_or(|measures| index.has_any(&measures, distance))
         };
         [(0, &self.forward[..]), (1, &self.two_way[..])].into_iter().any(|(looks_back, plain)| {
-            (looks_back == 1 || max_gap >= 0)
+            (looks_back == 1 || self.is_forward(max_gap))
                 && (plain.first().is_some_and(|longest| longest.window >= distance)
                     || passes_bounds(&self.bounded[looks_back])
                     || self.conditioned[looks_back].may_hold(population, pairs, distance, budget))
         })
+    }
+
+    /// Whether a forward query may admit `gap`.
+    #[inline]
+    pub(super) fn is_forward(&self, gap: i64) -> bool {
+        gap > 0 || (gap == 0 && self.admits_ties)
     }
 
     /// Returns the lengths of the prefixes of `forward` and `two_way` whose windows admit `gap`.
@@ -320,7 +326,7 @@ impl Decision {
     pub(super) fn counts_within(&self, gap: i64) -> (usize, usize) {
         let apart = gap.saturating_abs();
         let longer = |candidates: &[CandidateQuery]| candidates.partition_point(|candidate| candidate.window >= apart);
-        (if gap > 0 { longer(&self.forward) } else { 0 }, longer(&self.two_way))
+        (if self.is_forward(gap) { longer(&self.forward) } else { 0 }, longer(&self.two_way))
     }
 }
 

@@ -81,7 +81,6 @@ impl PairOperator<'_> {
         search.new_tuple.begin_index();
         let (mut found, rest) = index.last_matches(self.state, cursor.end, cursor.round_size, |node| {
             let other = node.summary;
-            // Partners with the tuple's own timestamp are visited, for the warning about ties.
             let decision = match cursor.unsaturated.as_deref() {
                 Some((decision, keys))
                     if other.latest < tuple.time && keys.iter().all(|keys| keys.cover_all(tuple, other)) =>

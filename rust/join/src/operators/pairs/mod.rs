@@ -25,9 +25,9 @@ mod grouped_matches;
 mod hot_search;
 mod posting_lists;
 mod quiet_classes;
+mod same_id;
 mod saturation;
 mod semi_joins;
-mod ties;
 mod twins;
 
 use crate::ids::TupleId;
@@ -39,7 +39,7 @@ use crate::plan::parts::{EdgeId, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::{BoundIndex, Measures};
 use crate::plan::patterns::measures::admitted_points;
 use crate::plan::population::Population;
-use crate::plan::query::{Query, STRICTLY_LATER};
+use crate::plan::query::{Query, TwinTest};
 use crate::plan::quiet::classes::{QuietId, axes};
 use crate::plan::quiet::members::Audience;
 use crate::state::State;
@@ -47,7 +47,6 @@ use crate::state::hot_keys::slow_searches::{SLOW_PAIRS, SlowCause};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
 use crate::state::tuples::classes::EdgeSetId;
 use crate::state::tuples::tuple::{DocumentId, Tuple};
-use crate::state::uncertainty::ties::Obstacle;
 use condition_index::TuplePair;
 use decisions::{CandidateQuery, Decision, DecisionCache, NO_EDGES, PairScope, gap_between};
 use foldhash::fast::FixedState;
@@ -359,7 +358,6 @@ impl PairOperator<'_> {
     fn pair_with(&mut self, run: &mut JoinRun<'_>, tuple: &Tuple, is_left: bool, touched: &[TupleId], payer: &Payer) {
         self.state.counters.pairs += touched.len() as u64;
         let mut last: Option<((EdgeSetId, u32), Arc<Decision>)> = None;
-        let mut probed = None;
         for other in touched.iter().copied() {
             if run.budget.cost.is_exhausted() {
                 return;
@@ -386,17 +384,8 @@ impl PairOperator<'_> {
                 last = Some((key, decision));
             }
             let Some((_, decision)) = &last else { continue };
-            // Without thresholds and conditions, the tied tuples of one class and version have the same answer.
-            if tuple.time == head.time
-                && (probed.replace((key, head.version)) != Some((key, head.version)) || !decision.is_countable)
-            {
-                self.probe_prevented_pair(run, decision, (tuple, other, is_left), Obstacle::Tie);
-            }
             self.check_decision(run, decision, tuple, other, is_left);
             for (class, of_class) in &decision.quiet {
-                if tuple.time == head.time {
-                    self.probe_prevented_pair(run, of_class, (tuple, other, is_left), Obstacle::Tie);
-                }
                 let Some(query) = of_class.any_query().map(|id| &run.population.queries()[id]) else { continue };
                 let (class, partner) = (run.population.quiet_groups.class(*class), &self.state.tuples[other]);
                 if !self.pair_for_class(run, ClassPair { class, query, tuple, partner, is_left }) {
@@ -423,13 +412,15 @@ impl PairOperator<'_> {
         if decision.has_conditions() {
             self.conditioned_pairs(run, decision, tuple, other, is_left);
         }
-        let (forward, two_way) = decision.counts_within(gap_between(tuple.time, is_left, head.time));
+        let gap = gap_between(tuple.time, is_left, head.time);
+        let (forward, two_way) = decision.counts_within(gap);
         if forward + two_way == 0 {
             return;
         }
         let version = head.version.min(tuple.version);
         if run.output.counts_only
             && decision.is_countable
+            && (gap != 0 || forward == 0)
             && decision.max_since <= version
             && self.state.hides_nothing(tuple)
         {
@@ -456,7 +447,7 @@ impl PairOperator<'_> {
         let measures = Measures::of(right, Some(left), run.population.parts(), &self.state.values);
         let ([forward, two_way], mut found) = (&decision.bounded, Vec::new());
         let mut visited = two_way.find(&measures, gap.saturating_abs(), &mut found);
-        if gap > 0 {
+        if decision.is_forward(gap) {
             visited += forward.find(&measures, gap, &mut found);
         }
         // Each query that is found pays for itself.
@@ -481,7 +472,7 @@ impl PairOperator<'_> {
         let (pair, remaining) = (TuplePair::new(self.state, left, right), &mut run.budget.cost);
         let ([forward, two_way], mut found) = (&decision.conditioned, Vec::new());
         two_way.find(run.population, pair, gap.saturating_abs(), remaining, &mut found);
-        if gap > 0 {
+        if decision.is_forward(gap) {
             forward.find(run.population, pair, gap, remaining, &mut found);
         }
         let found =
@@ -585,22 +576,28 @@ impl PairOperator<'_> {
         if self.state.is_late_for(left, query.stream_set) || self.state.is_late_for(right, query.stream_set) {
             return;
         }
-        if query.key.min_gap != STRICTLY_LATER {
-            let gap = right.time.saturating_sub(left.time);
-            if gap == 0 && query.key.is_reflexive {
+        let mut checks = ProofChecks::All;
+        if right.time <= left.time {
+            if self.excludes_tie(query, left, right) {
                 return;
             }
-            if query.key.excludes_twins_at(gap)
-                && let Some(results) = self.without_twins(run, candidate.query, left, right)
-            {
-                let reports = self.state.partition.as_ref().is_none_or(|partition| partition.reports(candidate.query));
-                for nodes in results {
-                    self.emit(run, candidate.query, Some((other, is_left)), tuple, nodes, reports);
+            match self.twin_test(query, left, right) {
+                Some(TwinTest::Mutual) if query.key.mirrored_inputs.is_some() => checks = ProofChecks::OneWay,
+                Some(test) => {
+                    if let Some(results) = self.without_twins(run, (candidate.query, test), left, right) {
+                        let bucket = self.state.partition.as_ref();
+                        let reports = bucket.is_none_or(|partition| partition.reports(candidate.query));
+                        for nodes in results {
+                            self.emit(run, candidate.query, Some((other, is_left)), tuple, nodes, reports);
+                        }
+                        return;
+                    }
                 }
-                return;
+                None => {}
             }
         }
-        if !candidate.needs_proof && run.add_to_recent_match(query, left, right) {
+        let needs_proof = candidate.needs_proof || checks == ProofChecks::OneWay;
+        if !needs_proof && run.add_to_recent_match(query, left, right) {
             return;
         }
         let owns_pair = self
@@ -612,10 +609,11 @@ impl PairOperator<'_> {
             return;
         }
         let (remaining, payer) = (&mut run.budget.cost, Payer::Query(candidate.query));
-        if candidate.needs_proof {
+        if needs_proof {
             self.state.counters.proofs += 1;
+            let goal = ProofGoal { query, outputs: &query.key.outputs, checks };
             let results =
-                Proof::run(query, population.parts(), &self.state.values, Some(left), right, remaining, payer);
+                Proof::solve(goal, population.parts(), &self.state.values, Some(left), right, remaining, payer);
             results.into_iter().flatten().for_each(|nodes| {
                 self.emit(run, candidate.query, Some((other, is_left)), tuple, nodes, owns_pair);
             });

@@ -232,7 +232,9 @@ impl PairOperator<'_> {
             let counts = decision.counts_within(from);
             // On one side of the new tuple's timestamp, the count is monotonic, so equal counts at both ends suffice. A
             // list that spans both sides must have no forward query, and the same count at the gap 0.
-            let is_uniform = counts == decision.counts_within(to)
+            let may_tie = decision.admits_ties && (from.min(to)..=from.max(to)).contains(&0);
+            let is_uniform = !may_tie
+                && counts == decision.counts_within(to)
                 && ((from > 0) == (to > 0) || (decision.forward.is_empty() && counts == decision.counts_within(0)));
             if !decision.is_countable || decision.max_since > version || !is_uniform {
                 return None;

@@ -13,7 +13,7 @@ use crate::plan::parts::{OperandId, QueryId};
 use crate::plan::patterns::bounds::Measures;
 use crate::plan::patterns::measures::{Measure, admitted_points};
 use crate::plan::population::Population;
-use crate::plan::query::{Query, QueryOutput, STRICTLY_LATER};
+use crate::plan::query::{Query, QueryOutput};
 use crate::plan::quiet::classes::{QuietClass, QuietId, axes};
 use crate::plan::quiet::members::{Audience, MemberSubset, of_versions};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
@@ -88,14 +88,15 @@ impl PairOperator<'_> {
         if !self.state.shares_quiet_class(class) || run.budget.is_excluded(&payer) {
             return false;
         }
-        if query.key.min_gap != STRICTLY_LATER {
-            if pair.gap() == 0 && query.key.is_reflexive {
+        if pair.gap() <= 0 {
+            if self.excludes_tie(query, left, right) {
                 return true;
             }
-            if query.key.excludes_twins_at(pair.gap())
-                && left.roots.len() == 1
-                && !self.twins_of(population, run.done.iter().chain(&run.waiting), query, left, right).is_empty()
-            {
+            let has_twins = || {
+                let of_run = run.done.iter().chain(&run.waiting);
+                query.key.mirrored_inputs.is_some() || !self.twins_of(population, of_run, query, right, true).is_empty()
+            };
+            if self.twin_test(query, left, right).is_some() && has_twins() {
                 return false;
             }
         }

@@ -17,7 +17,7 @@ use crate::plan::patterns::bounds::Dimension;
 use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::measures::{OMITTED, Reach};
 use crate::plan::population::Population;
-use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
+use crate::plan::query::{MirroredInput, Query, QueryKey, STRICTLY_LATER, TwinRule};
 use crate::plan::streams::flows::{StreamSelector, streams_of};
 use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use foldhash::fast::FixedState;
@@ -55,6 +55,9 @@ pub(crate) struct Shape {
     pub(crate) is_reflexive: bool,
     /// See [`QueryKey::is_look_back`].
     pub(crate) is_look_back: bool,
+    pub(crate) twin_rule: TwinRule,
+    /// See [`QueryKey::mirrored_inputs`].
+    pub(crate) mirrored_inputs: Option<Arc<[MirroredInput]>>,
     /// The axes are the window, the version and the minimum gap, followed by the bounds of the left block, the right
     /// block and the condition.
     pub(crate) members: MemberTree<ShapeMember>,
@@ -99,6 +102,8 @@ impl Shape {
             stream_set,
             is_reflexive,
             is_look_back,
+            twin_rule: query.key.twin_rule(),
+            mirrored_inputs: query.key.mirrored_inputs.clone(),
             members,
             stable_names: OnceLock::new(),
             implications: Arc::default(),
@@ -193,6 +198,8 @@ fn shape_key(query @ Query { key, form, .. }: &Query) -> impl Eq + Hash + use<'_
         form,
         key.is_reflexive,
         key.is_look_back(),
+        key.twin_rule(),
+        &key.mirrored_inputs,
         query.quiet_class(),
     )
 }
@@ -238,6 +245,8 @@ pub(crate) struct WatchPlan {
     /// How much earlier than its request a reply may be. `None` if no absence cares about earlier documents.
     look_back: Option<i64>,
     look_backs: Durations,
+    /// The number of absences whose window includes its start, and that no earlier document can answer or mark.
+    tie_count: usize,
     next_count: usize,
     /// The number of these queries that are also in `Source::bounded_queries`.
     bounded_count: usize,
@@ -274,8 +283,10 @@ impl WatchPlan {
     pub(crate) fn count_query(&mut self, population: &Population, source: SourceId, key: &QueryKey, is_added: bool) {
         let (change, is_absence) = (if is_added { 1 } else { -1 }, key.kind == OperatorKind::Absence);
         self.windows.update(key.window, is_added);
-        if is_absence && (!key.is_reflexive || key.is_look_back()) && key.min_gap <= STRICTLY_LATER {
+        if is_absence && (!key.is_reflexive || key.min_gap < 0) && key.min_gap <= STRICTLY_LATER {
             self.look_backs.update(key.look_back().unwrap_or(0), is_added);
+        } else if is_absence && key.min_gap == 0 {
+            self.tie_count = self.tie_count.wrapping_add_signed(change);
         }
         (self.max_window, self.look_back) = (self.windows.longest().unwrap_or(0), self.look_backs.longest());
         self.next_count = self.next_count.wrapping_add_signed(change * isize::from(!is_absence));
@@ -398,13 +409,13 @@ impl WatchPlan {
 
     /// How much earlier than a request a reply may be, and still answer the request or make its absence uncertain.
     pub(crate) fn look_back(&self, grace: i64) -> Option<i64> {
-        self.look_back.map(|look_back| look_back.max(grace))
+        self.look_back.map(|look_back| look_back.max(grace)).or((self.tie_count > 0).then_some(0))
     }
 
     /// Whether a tuple of this source is a reply or, given the number of `tuples` in its document, may be the twin of a
     /// reply (`state/tuples/twins.rs`).
     pub(crate) fn concerns_requests(&self, tuples: usize) -> bool {
-        !self.request_streams.is_empty() || (self.look_back.is_some() && tuples > 1)
+        !self.request_streams.is_empty() || (self.look_back(0).is_some() && tuples > 1)
     }
 
     /// Whether the tuples of the source are requests: left sides of absences.

@@ -7,7 +7,7 @@
 //! Every part that is acquired here is recorded in `PartReferences`, so that it can be released again.
 
 use super::layouts::SharedPaths;
-use super::reflexive::is_reflexive;
+use super::reflexive::{is_reflexive, mirror_image};
 use crate::collections::persistent::IdList;
 use crate::plan::conditions::{Condition, ConditionInput, Expression, InputSpec};
 use crate::plan::pairs::step_groups::{GroupedStep, StepNumber};
@@ -19,7 +19,8 @@ use crate::plan::patterns::graph_minor::{ReducedBlock, ReducedNode, reduce};
 use crate::plan::patterns::paths::{PathBounds, PathId, Paths, join_paths};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::query::{
-    PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest, WrittenPath,
+    MirroredInput, PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest,
+    WrittenPath,
 };
 use crate::plan::streams::root_paths::root_path_of;
 use crate::plan::totals::having::{Having, aggregated_values};
@@ -95,6 +96,10 @@ pub(super) struct PreparedOperator<'q> {
     mentions: Option<[Reading; 2]>,
     /// The expression, and for each of its inputs the node and the value to read there.
     condition: Option<(Expression, Vec<(NodeAt, Reading)>)>,
+    /// Whether the condition reads both sides.
+    compares_sides: bool,
+    /// See [`QueryKey::mirrored_inputs`].
+    mirrored: Option<Vec<(NodeAt, Reading)>>,
     /// Whether every partner also matches the left block, with the same key (`reflexive.rs`).
     is_reflexive: bool,
     /// Whether the operator is reflexive without the equalities of earlier steps. Stable names depend on this.
@@ -106,7 +111,8 @@ impl<'q> PreparedOperator<'q> {
     pub(super) fn readings(&self) -> impl Iterator<Item = (NodeAt, Reading)> {
         let compared =
             self.operator.equalities.iter().map(|equality| (equality.left.at, Reading::Text(equality.left.normal)));
-        compared.chain(self.condition.iter().flat_map(|(_, readings)| readings.iter().copied()))
+        let inputs = self.condition.iter().map(|(_, readings)| readings).chain(&self.mirrored);
+        compared.chain(inputs.flatten().copied())
     }
 
     pub(super) fn new(
@@ -116,7 +122,7 @@ impl<'q> PreparedOperator<'q> {
         context: &StaticContext<'_>,
     ) -> Result<PreparedOperator<'q>, XPathError> {
         let operator = &blocks.query.operators[number];
-        let may_look_back = operator.kind == OperatorKind::Absence || operator.lower_us.is_some();
+        let may_look_back = operator.lower_us.is_some();
         let mut mention = |side: &MentionSide, is_left| {
             let mut intern = |path: &str| paths.intern_as_written(path, context);
             let (path, structured) = (intern(&side.path)?, side.structured.as_deref().map(&mut intern).transpose()?);
@@ -131,18 +137,26 @@ impl<'q> PreparedOperator<'q> {
         let is_reflexive_as_written = is_reflexive_after(&[]);
         let is_reflexive =
             is_reflexive_as_written || (number > 0 && is_reflexive_after(&blocks.query.operators[..number]));
-        let Some((expression, needs)) = operator.condition.as_ref().map(Expression::new) else {
-            return Ok(PreparedOperator { operator, mentions, condition: None, is_reflexive, is_reflexive_as_written });
-        };
-        let read = |need: &InputSpec| Ok((need.at, Reading::Verbatim(paths.intern_as_written(&need.path, context)?)));
-        let readings = needs.iter().map(read).collect::<Result<_, XPathError>>()?;
-        Ok(PreparedOperator {
+        let mut prepared = PreparedOperator {
             operator,
             mentions,
-            condition: Some((expression, readings)),
+            condition: None,
+            compares_sides: false,
+            mirrored: None,
             is_reflexive,
             is_reflexive_as_written,
-        })
+        };
+        let Some((expression, needs)) = operator.condition.as_ref().map(Expression::new) else { return Ok(prepared) };
+        let read = |need: &InputSpec| Ok((need.at, Reading::Verbatim(paths.intern_as_written(&need.path, context)?)));
+        let readings: Vec<_> = needs.iter().map(read).collect::<Result<_, XPathError>>()?;
+        let left_count = needs.iter().filter(|need| usize::from(need.at.block) <= number).count();
+        prepared.compares_sides = (1..needs.len()).contains(&left_count);
+        if is_reflexive && number > 0 && prepared.compares_sides {
+            let mirror = |&(at, reading)| Some((mirror_image(blocks.query, number, at, context)?, reading));
+            prepared.mirrored = readings.iter().map(mirror).collect();
+        }
+        prepared.condition = Some((expression, readings));
+        Ok(prepared)
     }
 }
 
@@ -448,7 +462,7 @@ fn acquire_operand(
 
 /// Compiles any operator with two sides: `JOIN`, `FOLLOWED BY`, `NEXT` or an absence.
 pub(super) fn compile_pair(
-    PreparedOperator { operator, mentions, condition, is_reflexive, is_reflexive_as_written }: PreparedOperator<'_>,
+    prepared: PreparedOperator<'_>,
     left: &CompiledSide,
     right: &CompiledSide,
     output_nodes: &[NodeAt],
@@ -456,6 +470,7 @@ pub(super) fn compile_pair(
     earlier: &[&QueryKey],
     mut references: PartReferences,
 ) -> CompiledStep {
+    let PreparedOperator { operator, mentions, condition, compares_sides, mirrored, is_reflexive, .. } = prepared;
     let mut searched_nodes = IdList::new();
     for equality in &operator.equalities {
         let readings = mentions.unwrap_or([equality.left, equality.right].map(|side| Reading::Text(side.normal)));
@@ -481,6 +496,12 @@ pub(super) fn compile_pair(
         });
         Condition::new(parsed, expression, inputs.collect())
     });
+    let mut mirrored_input = |(at, reading)| {
+        let QueryOutput { is_left, pattern_node } = output(&at);
+        let operand = acquire_operand(pattern_node, reading, parts, earlier, &mut references);
+        MirroredInput { is_left, pattern_node, operand }
+    };
+    let mirrored_inputs = mirrored.map(|readings| readings.into_iter().map(&mut mirrored_input).collect());
     let mut edges = references.edges.clone();
     edges.sort_unstable();
     edges.dedup();
@@ -505,14 +526,15 @@ pub(super) fn compile_pair(
     let mut bounds: Box<[Bound]> = left.bounds(true).chain(right.bounds(false)).collect();
     bounds.sort_unstable();
     let is_look_back = operator.window_us == Some(0) && operator.lower_us.is_some_and(|lower| lower < 0);
+    // Among heartbeats, only a later document is a partner, whatever the window admits.
     let lower = |is_reflexive: bool| {
-        operator.lower_us.filter(|lower| *lower > 0 || is_look_back || !is_reflexive).unwrap_or(STRICTLY_LATER)
+        operator.lower_us.filter(|lower| *lower > STRICTLY_LATER || is_look_back || compares_sides || !is_reflexive)
     };
     let key = QueryKey {
         kind: operator.kind,
         window: operator.window_us.unwrap_or(i64::MAX),
-        min_gap: lower(is_reflexive),
-        named_min_gap: lower(is_reflexive_as_written),
+        min_gap: lower(is_reflexive).unwrap_or(STRICTLY_LATER),
+        named_min_gap: lower(prepared.is_reflexive_as_written).unwrap_or(0),
         is_reflexive: is_reflexive && (is_look_back || operator.kind == OperatorKind::Absence),
         edges: edges.into(),
         left: Some(left.source),
@@ -520,6 +542,7 @@ pub(super) fn compile_pair(
         outputs,
         bounds,
         condition,
+        mirrored_inputs,
         total: None,
         quiet: None,
         step_group: None,
@@ -575,7 +598,7 @@ pub(super) fn compile_single_block(
         kind: OperatorKind::Join,
         window: 0,
         min_gap: STRICTLY_LATER,
-        named_min_gap: STRICTLY_LATER,
+        named_min_gap: 0,
         is_reflexive: false,
         edges: [].into(),
         left: None,
@@ -583,6 +606,7 @@ pub(super) fn compile_single_block(
         outputs,
         bounds,
         condition: None,
+        mirrored_inputs: None,
         total: None,
         quiet: None,
         step_group: None,

@@ -8,7 +8,7 @@ use sardonyx_query::ir::cells::Constant;
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
-use sardonyx_query::syntax::xscl::ast::{Block, Equality, JoinQuery, Normal, Operand, Operator};
+use sardonyx_query::syntax::xscl::ast::{Block, Equality, JoinQuery, NodeAt, Normal, Operand, Operator};
 use std::collections::BTreeSet;
 
 /// Whether both blocks of an operator select the same nodes and key, assuming that they read the same stream and that
@@ -27,6 +27,39 @@ pub(super) fn is_reflexive(
     if name(left_block) != name(right_block) {
         return false;
     }
+    query.operators[operator].equalities.iter().all(|Equality { left, right }| {
+        equal_operands(*left, earlier).into_iter().any(|operand| {
+            usize::from(operand.at.block) == operator
+                && operand.normal == right.normal
+                && is_same_node(query, [operand.at, right.at], context)
+        })
+    })
+}
+
+/// For a node that the `WHERE` of a reflexive operator reads in one of its two blocks, returns the same node in the
+/// other block, provided that `WHERE` reads that too. A node of an earlier block is its own mirror image.
+pub(super) fn mirror_image(
+    query: &JoinQuery,
+    operator: usize,
+    at: NodeAt,
+    context: &StaticContext<'_>,
+) -> Option<NodeAt> {
+    let is_earlier = |node: NodeAt| usize::from(node.block) < operator;
+    if is_earlier(at) {
+        return Some(at);
+    }
+    let references = &query.operators[operator].condition.as_ref()?.references;
+    let variable = references.iter().find(|reference| reference.at == at)?.variable;
+    let mut others = references.iter().filter(|other| other.at.block != at.block && !is_earlier(other.at));
+    others.find(|other| is_same_node(query, [variable, other.variable], context)).map(|other| other.at)
+}
+
+/// Whether two nodes have the same path, with the rest of their blocks as conditions.
+fn is_same_node(query: &JoinQuery, nodes: [NodeAt; 2], context: &StaticContext<'_>) -> bool {
+    let [first, second] = nodes.map(|at| path_of(&query.blocks[usize::from(at.block)], at.node));
+    if first == second {
+        return true;
+    }
     let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
     let mut canonical = |path: &str| {
         let parsed = parser.parse(path, context, &mut symbols).ok()?;
@@ -34,14 +67,7 @@ pub(super) fn is_reflexive(
         let text = query_text(parsed.query(), &constants, &symbols, None);
         Some(text + &parser.languages())
     };
-    let mut is_same = |a: String, b: String| a == b || canonical(&a).is_some_and(|a| Some(a) == canonical(&b));
-    query.operators[operator].equalities.iter().all(|Equality { left, right }| {
-        equal_operands(*left, earlier).into_iter().any(|operand| {
-            usize::from(operand.at.block) == operator
-                && operand.normal == right.normal
-                && is_same(path_of(left_block, operand.at.node), path_of(right_block, right.at.node))
-        })
-    })
+    canonical(&first).is_some_and(|first| Some(first) == canonical(&second))
 }
 
 /// Returns `start` and all operands that the equalities of `operators` force to have the same value.

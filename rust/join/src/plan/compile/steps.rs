@@ -67,8 +67,12 @@ impl Population {
         step.key.step_group = Some(source);
         let query = self.acquire_query(step);
         if self.queries[query].ref_count == 1 {
-            self.queries[query].step_number = place.number;
-            self.parts.sources[source].grouped_steps.insert_mut(place.number, query);
+            // A saved number is taken if two subscriptions have shared a step that they now read differently.
+            let steps = &mut self.parts.sources[source].grouped_steps;
+            let next = steps.last().map_or(0, |(last, _)| last.saturating_add(1));
+            let number = if steps.contains_key(&place.number) { next } else { place.number };
+            steps.insert_mut(number, query);
+            self.queries[query].step_number = number;
         }
         query
     }

@@ -67,9 +67,15 @@ pub(crate) fn is_spelling_of(
 }
 
 /// Compiles a subscription in an empty population. Returns `None` if it is refused.
-fn meaning_alone(registration: Registration) -> Option<Meaning> {
-    let (id, mut alone) = (registration.id.clone(), Population::new(QueryLimits::STORED, 0));
+pub(crate) fn compile_alone(registration: Registration) -> Option<Population> {
+    let mut alone = Population::new(QueryLimits::STORED, 0);
     alone.add(registration).ok()?;
+    Some(alone)
+}
+
+fn meaning_alone(registration: Registration) -> Option<Meaning> {
+    let id = registration.id.clone();
+    let alone = compile_alone(registration)?;
     Some(meaning(&alone, alone.find(&id)?))
 }
 

@@ -9,7 +9,7 @@ use crate::plan::conditions::{Condition, IndexedConstant};
 use crate::plan::parts::{EdgeId, NO_PATH, OperandId, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::paths::Paths;
 use crate::plan::population::Population;
-use crate::plan::query::{STRICTLY_LATER, Total, TotalTest};
+use crate::plan::query::{Total, TotalTest};
 use blake2::digest::consts::U32;
 use blake2::{Blake2b, Digest};
 use foldhash::fast::FixedState;
@@ -23,6 +23,8 @@ pub(crate) struct StableNames<'p> {
     population: &'p Population,
     sources: HashMap<SourceId, StableName, FixedState>,
     pattern_nodes: HashMap<PatternNodeId, StableName, FixedState>,
+    /// The steps that are named with another lower bound than their own, or with none.
+    lower_bounds: Vec<(QueryId, Option<i64>)>,
 }
 
 /// Hashes byte strings, each after its length, so that their boundaries are unambiguous.
@@ -47,7 +49,14 @@ pub(crate) fn reading_name(paths: &Paths, reading: Reading) -> String {
 
 impl<'p> StableNames<'p> {
     pub(crate) fn new(population: &'p Population) -> StableNames<'p> {
-        StableNames { population, sources: HashMap::default(), pattern_nodes: HashMap::default() }
+        StableNames::with_lower_bounds(population, Vec::new())
+    }
+
+    pub(crate) fn with_lower_bounds(
+        population: &'p Population,
+        lower_bounds: Vec<(QueryId, Option<i64>)>,
+    ) -> StableNames<'p> {
+        StableNames { population, sources: HashMap::default(), pattern_nodes: HashMap::default(), lower_bounds }
     }
 
     pub(crate) fn source(&mut self, id: SourceId) -> StableName {
@@ -186,8 +195,9 @@ impl<'p> StableNames<'p> {
                 digest([&[u8::from(output.is_left)][..], &name])
             })
             .collect();
-        let lower =
-            if key.named_min_gap == STRICTLY_LATER { String::new() } else { format!(" from {}", key.named_min_gap) };
+        let replaced = self.lower_bounds.iter().find(|(step, _)| *step == id);
+        let lower = replaced.map_or((key.named_min_gap != 0).then_some(key.named_min_gap), |(_, lower)| *lower);
+        let lower = lower.map(|lower| format!(" from {lower}")).unwrap_or_default();
         let form = format!("{:?} {}{lower}", key.kind, key.window);
         let mut bounds: Vec<StableName> = key
             .bounds

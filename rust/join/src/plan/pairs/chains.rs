@@ -34,7 +34,7 @@ pub(crate) struct Continuations {
     /// For each step that does not end its chain: how much earlier than a partial match a tuple may be, and still pair
     /// with it. A look-back of 0 includes equal timestamps, and -1 excludes them.
     pub(crate) middle_look_backs: Durations,
-    /// The same for each last step. Equal timestamps always count, because their tie would not be probed later.
+    /// The same for each last step. Equal timestamps always count.
     pub(crate) last_look_backs: Durations,
     /// The last steps, each with its number of uses.
     pub(crate) last_steps: RedBlackTreeMapSync<LastStep, u32>,
@@ -52,7 +52,7 @@ impl Continuations {
     /// Adds or removes one use of `step`. `as_last` is set if it ends its chain.
     fn count(&mut self, step: &QueryKey, as_last: Option<LastStep>, is_added: bool) {
         let Some(last) = as_last else {
-            return self.middle_look_backs.update(step.look_back().unwrap_or(-1), is_added);
+            return self.middle_look_backs.update(step.look_back().unwrap_or(-i64::from(step.min_gap > 0)), is_added);
         };
         self.last_look_backs.update(step.look_back().unwrap_or(0), is_added);
         match self.last_steps.get_mut(&last) {

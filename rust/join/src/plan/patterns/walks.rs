@@ -59,6 +59,15 @@ impl Walk {
     }
 }
 
+/// The name of the document element, if an absolute path begins with it.
+pub(crate) fn document_element(path: Query<'_>) -> Option<Symbol> {
+    let Expr::Path(PathStart::Root, first) = path.expr(path.root) else { return None };
+    match path.steps(first).next()? {
+        Step { axis: Axis::Child, test: NodeTest::Name(symbol), .. } => Some(symbol),
+        _ => None,
+    }
+}
+
 impl NameSteps {
     /// Appends the nodes that the steps select, in document order. Returns the number of nodes visited, for the budget.
     pub(crate) fn select(

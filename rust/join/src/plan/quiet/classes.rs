@@ -57,7 +57,7 @@ pub(super) struct ClassKey {
     /// Without its constants, its condition and its total.
     query: QueryKey,
     /// The properties of the window that decide how operators treat equal and earlier timestamps.
-    window_kind: [bool; 3],
+    window_kind: [bool; 4],
     form: Option<FormId>,
     pattern_nodes: [IdList; 2],
     total: Option<(GroupingKey, Option<HavingForm>)>,
@@ -76,7 +76,12 @@ impl ClassKey {
         let (levels, having_form) = (levels_of(key), key.having().map(|having| having.form.clone()));
         ClassKey {
             query,
-            window_kind: [key.min_gap == STRICTLY_LATER, key.look_back().is_some(), key.is_look_back()],
+            window_kind: [
+                key.min_gap == 0,
+                key.min_gap == STRICTLY_LATER,
+                key.look_back().is_some(),
+                key.is_look_back(),
+            ],
             form: *form,
             pattern_nodes,
             total: key.total.as_deref().map(|total| (GroupingKey::new(key.right, total), having_form)),

@@ -271,6 +271,7 @@ impl Population {
                 .outputs
                 .iter()
                 .all(|output| self.parts.pattern_nodes[output.pattern_node].key.parent.is_none()),
+            may_have_twins: key.may_have_twins(&self.parts, &self.paths),
             since: self.version,
             stream_set: self.count_streams(&key, true),
             subscriptions: IdList::new(),

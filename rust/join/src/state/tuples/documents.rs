@@ -46,6 +46,14 @@ impl State {
         })
     }
 
+    pub(crate) fn has_document(&self, stream: Option<&str>, id: &str) -> bool {
+        let is_named = |other: &DocumentId| {
+            let entry = &self.documents[*other];
+            (entry.stream.as_deref(), &*entry.id) == (stream, id)
+        };
+        self.documents_by_name.find(name_hash(stream, id), is_named).is_some()
+    }
+
     /// Whether two tuples have the same document, or duplicates of it.
     pub(crate) fn shares_document(&self, tuple: &Tuple, other: &Tuple) -> bool {
         let identity = |root: &BlockRoot| {

@@ -5,7 +5,8 @@
 //! evidence of such a match: a tuple of the left source from the partner's document.
 //!
 //! In a look-back (`PRECEDED BY`), two documents can answer each other only at equal timestamps, so twins count only
-//! there.
+//! there. If `WHERE` compares the two sides, it tells the roles apart. A twin then counts only if the two documents would
+//! answer each other, and their ids are in the wrong order (`TwinRule`).
 
 use super::tuple::Tuple;
 use crate::ids::TupleId;
@@ -13,6 +14,7 @@ use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::state::State;
 use smallvec::SmallVec;
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 /// A document with this many tuples is too large to scan for each pair.
@@ -32,6 +34,17 @@ pub(crate) fn is_twin(tuple: &Tuple, source: SourceId, partner: &Tuple) -> bool 
 }
 
 impl State {
+    /// Compares the ids of the last documents of two tuples, and then their streams. The documents of a partial match
+    /// compare as equal if the last of them is not the latest.
+    pub(crate) fn id_order(&self, left: &Tuple, right: &Tuple) -> Ordering {
+        let [first, second] = [left, right].map(|tuple| &self.documents[tuple.roots[tuple.roots.len() - 1].document]);
+        if first.time < left.time {
+            Ordering::Equal
+        } else {
+            (&first.id, &first.stream).cmp(&(&second.id, &second.stream))
+        }
+    }
+
     /// Returns the stored twins that share a value of `operands` with `partner`. The partner itself may be left out.
     /// Scans the document's tuples or the posting lists, whichever is shorter.
     pub(crate) fn posted_twins(

@@ -1,9 +1,9 @@
-//! Collects warnings about *ties*, which are pairs that only equal timestamps have prevented, and about pairs that only
-//! equal ids have prevented.
+//! Collects warnings about *ties*, which are pairs of `NEXT` that only equal timestamps have prevented, and about pairs
+//! that only equal ids have prevented.
 //!
-//! A plain window needs a strictly later partner, which surprises users with coarse timestamps. So operators *probe*
-//! tuples with equal timestamps, by testing whether they would pair if one were later. This file limits the work of
-//! probing, and remembers the affected queries so that each is reported once for a population version.
+//! `NEXT` needs a strictly later partner, which surprises users with coarse timestamps. So it *probes* tuples with equal
+//! timestamps, by testing whether they would pair if one were later. This file limits the work of probing, and remembers
+//! the affected queries so that each is reported once for a population version.
 
 use crate::plan::parts::{QueryId, SourceId};
 use crate::plan::population::Population;
@@ -36,8 +36,8 @@ pub(crate) struct TieWarnings {
     pub(crate) overflowed: HashSet<(SourceId, SourceId), FixedState>,
     probes_left: u32,
     pub(crate) same_id_probes_left: u32,
-    /// For each obstacle, the cost so far of the current tuple's probes for pairs.
-    pub(crate) cost: [u64; 2],
+    /// The cost so far of the current tuple's probes for equal ids.
+    pub(crate) same_id_cost: u64,
 }
 
 impl TieWarnings {
@@ -47,7 +47,9 @@ impl TieWarnings {
         if self.version != population.version() {
             *self = TieWarnings { version: population.version(), ..TieWarnings::default() };
         }
-        (self.probes_left, self.same_id_probes_left, self.cost) = (MAX_PROBES, MAX_SAME_ID_PROBES, [0; 2]);
+        self.probes_left = MAX_PROBES;
+        self.same_id_probes_left = MAX_SAME_ID_PROBES;
+        self.same_id_cost = 0;
     }
 
     /// Must precede the probes of `NEXT` for the tuples of two sources.

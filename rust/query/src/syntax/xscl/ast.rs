@@ -86,7 +86,8 @@ pub struct Operator {
     pub mentions: Option<[MentionSide; 2]>,
     /// Its `WHERE`.
     pub condition: Option<Condition>,
-    /// The lower bound of its window, which is included, in microseconds.
+    /// The lower bound of its window, which is included, in microseconds. It is 0 if none is written, and `None` for
+    /// `JOIN` and `NEXT`.
     pub lower_us: Option<i64>,
     /// Its window, in microseconds; None: unlimited.
     pub window_us: Option<i64>,

@@ -73,7 +73,10 @@ impl<'t> Parser<'t> {
                 let length = self.window()?.ok_or_else(|| self.error(XsclErrorKind::Unsupported, message, offset))?;
                 (Some(-length), Some(0))
             }
-            OperatorKind::FollowedBy | OperatorKind::Absence => self.bounded_window()?,
+            OperatorKind::FollowedBy | OperatorKind::Absence => {
+                let (lower_us, window_us) = self.bounded_window()?;
+                (lower_us.or(Some(0)), window_us)
+            }
             OperatorKind::Join | OperatorKind::Next => (None, self.window()?),
         };
         if kind == OperatorKind::Absence && window_us.is_none() {
