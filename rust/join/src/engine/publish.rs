@@ -131,7 +131,7 @@ pub(crate) fn publish(
             engine.state.watermarks.end_lags(population, Some(engine.state.settings.hold_timeout_us));
         } else {
             // Unlike `arrival`, `now` is the same in a replay. It lacks only the time that advances have let pass.
-            let arrival = now.max(arrival.min(engine.advanced_until));
+            let arrival = now.max(engine.advanced_until).min(arrival);
             engine.state.watermarks.observe(slot, clock, TimeOrigin::Stated { arrival });
         }
         // Time passes as far as that makes no other document of the batch late, so that the state is freed early.

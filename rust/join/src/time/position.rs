@@ -64,7 +64,7 @@ impl Position {
         let Some(floor) = self.floor.take() else { return false };
         let watermark = watermark.max(floor);
         if watermark < self.settled {
-            let start = if floor == NEVER { self.clocks.first_undated } else { floor };
+            let start = if self.clocks.has_unknown_origins { floor } else { self.clocks.first_undated };
             let start = if self.passed.end > watermark { start.min(self.passed.start) } else { start };
             self.passed = start..self.settled.max(self.passed.end);
             self.settled = watermark;
