@@ -33,13 +33,13 @@ def test_late_documents_are_dead_letters_that_filters_hear_all_the_same() -> Non
     broker = joining()
     broker.register("ships", "//ship")
     broker.publish(order("o"))
-    report = broker.publish(ship("s", seconds=-1))
+    report = broker.publish(ship("s", seconds=-61))
     assert [letter.kind for letter in report.dead_letters] == ["late_document"]
     assert [one.subscription_id for one in report] == ["ships"]
 
 
 def test_a_full_state_refuses_loudly_and_goes_on() -> None:
-    broker = joining(state_bytes=2_000)
+    broker = joining(state_bytes=2_000, lateness=0)
     kinds = [
         letter.kind
         for number in range(20)

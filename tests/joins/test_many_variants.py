@@ -75,7 +75,8 @@ def test_filters_of_pairs_lose_no_condition(operator: str, condition: str) -> No
     ]
 
     def run(numbers: range) -> list[Notification]:
-        broker, rows = Broker(BrokerSettings(threads=1)), {n: (str(n), query.format(n=n), "xscl") for n in numbers}
+        broker = Broker(BrokerSettings(threads=1), lateness=0)
+        rows = {n: (str(n), query.format(n=n), "xscl") for n in numbers}
         assert not broker.register_many([row for number, row in rows.items() if number != 12]).refused
         notifications = list(broker.publish_many(stream[:8]))
         if 12 in rows:

@@ -16,6 +16,7 @@ from sardonyx.model import to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
 
 SECOND = 1_000_000
+MINUTE = 60 * SECOND
 HOUR = 3600 * SECOND
 DAY = 24 * HOUR
 LONGEST = timedelta(days=100_000_000)
@@ -94,7 +95,10 @@ def test_what_lies_ahead_within_the_limit_makes_nothing_late(clock: Clock) -> No
     assert told(broker, y("20 days", clock.later(20 * DAY), "forecasts"))[0] == [("forecast", "20 days")]
     # It has come by then, and with it the watermark.
     clock.now += timedelta(hours=2)
-    assert told(broker, y("now", clock.now), y("late", clock.later(-1))) == ([("soon", "now")], ["late_document"])
+    assert told(broker, y("now", clock.now), y("late", clock.later(-MINUTE - 1))) == (
+        [("soon", "now")],
+        ["late_document"],
+    )
 
 
 @pytest.mark.parametrize(
@@ -158,7 +162,7 @@ def test_a_clock_that_was_wrong_for_a_while_is_forgotten(clock: Clock, tmp_path:
     restored.restore_state(tmp_path / "state")
     for each in (broker, restored):
         assert told(each, x("1"), y("2", clock.later(10))) == ([("1", "2")], [])
-        assert told(each, y("late", clock.later(-1)))[1] == ["late_document"]
+        assert told(each, y("late", clock.later(-MINUTE - 1)))[1] == ["late_document"]
 
 
 def test_the_first_and_last_years_are_times_like_others() -> None:

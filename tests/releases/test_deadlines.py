@@ -29,7 +29,17 @@ for recorded in (EXPECTED[release] for release in ("65502f1", "be2618e", "49b9b8
     recorded["out of order"] = [
         row for row in recorded["out of order"] if ["order 5 at 5"] not in row and row[1] != "reader"
     ]
-SCENARIOS = deadlines.ALL_SCENARIOS
+
+
+def with_former_lateness(scenario: deadlines.Scenario) -> deadlines.Scenario:
+    """The scenario with the default `lateness` of the releases, under which each result comes at the same step."""
+    joins = scenario.settings.joins
+    if "lateness" not in joins.model_fields_set:
+        joins = joins.model_copy(update={"lateness": timedelta(0)})
+    return scenario._replace(settings=scenario.settings.model_copy(update={"joins": joins}))
+
+
+SCENARIOS = {name: with_former_lateness(scenario) for name, scenario in deadlines.ALL_SCENARIOS.items()}
 
 CASES = [(release, name) for release in FORMATS for name in EXPECTED[release]]
 
@@ -121,12 +131,24 @@ def test_every_join_of_the_fixture_depends_on_the_state(release: str, name: str,
     assert missed | unsuppressed >= queries.keys()
 
 
+@each_scenario
+def test_the_default_lateness_changes_only_when_results_come(release: str, name: str, state: Path) -> None:
+    settings, _, after = deadlines.ALL_SCENARIOS[name]
+    broker = Broker.load(state.with_suffix(".sdx"), settings)
+    broker.restore_state(state)
+    found, wanted = answers(broker, after, release), EXPECTED[release][name]
+    assert sorted(repr(row[1:]) for row in found) == sorted(repr(row[1:]) for row in wanted)
+
+
+@pytest.mark.parametrize("lateness", [None, "5 min"])
 @pytest.mark.parametrize("name", deadlines.SCENARIOS_SINCE_0_7)
 @pytest.mark.parametrize("release", ["30c70b4"])
-def test_nothing_that_the_release_has_reported_is_reported_again(release: str, name: str, state: Path) -> None:
-    """Even if all documents are sent again."""
-    settings, before, after = SCENARIOS[name]
-    broker = Broker.load(state.with_suffix(".sdx"), settings)
+def test_nothing_that_the_release_has_reported_is_reported_again(
+    release: str, name: str, lateness: str | None, state: Path
+) -> None:
+    """Even if all documents are sent again, and if `lateness` is raised with the upgrade."""
+    settings, before, after = deadlines.ALL_SCENARIOS[name]
+    broker = Broker.load(state.with_suffix(".sdx"), settings, lateness=lateness)
     broker.restore_state(state)
     again = [step for step in before if not isinstance(step, Subscription)]
     found = play(broker, again + after)
