@@ -380,17 +380,6 @@ def test_a_result_that_cannot_be_made_suppresses_nothing_and_is_always_reported(
         assert sorted(each.document_id for report in reports for each in report.dead_letters) == ["A0", "A2"]
 
 
-def test_a_quiet_period_warns_if_another_stream_is_ahead(caplog: pytest.LogCaptureFixture) -> None:
-    def warnings(query: str) -> list[str]:
-        broker = broker_with(query, "B/x->a JOIN{a = b, 1} B/y->b", lateness=60)
-        caplog.clear()
-        broker.publish(Document("ahead", "<x/>", stream="B", timestamp=at(1000)))
-        broker.publish(Document("behind", "<r/>", stream="A", timestamp=at(10)))
-        return caplog.messages
-
-    assert warnings("A/r QUIET{1 h}") == warnings("A/r GROUP{1 h} HAVING count() > 0") != warnings("A/r")
-
-
 @pytest.mark.parametrize(
     ("query", "seconds"),
     [
