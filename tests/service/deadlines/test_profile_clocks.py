@@ -6,7 +6,7 @@ from sardonyx import Document
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import SharedSettings
 from sardonyx.store import feeds, tables
-from tests.service.deadlines.conftest import at
+from tests.service.deadlines.conftest import at, on_both
 from tests.service.deadlines.inputs import kinds
 from tests.support.invoices import dated_invoice
 
@@ -70,6 +70,7 @@ def test_a_stream_whose_dates_a_join_has_followed_keeps_its_clock(rig, query, ex
     assert restart(rig) == expected
 
 
+@on_both
 def test_a_stored_stream_without_a_clock_gets_that_of_its_profile(rig):
     feeds.add(rig.start().store, [], [feeds.AddedStream("invoices", "ubl", 30)])
     assert restart(rig) == "arrival"

@@ -32,7 +32,8 @@ def decide(database: Database, stated: Mapping[str, Clock | None]) -> dict[str, 
     if rows := [{"stream": name, "clock": clock} for name, clock in clocks.items() if clock != recorded.get(name)]:
         with database.writing() as connection:
             insert = (sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert)(tables.stream_clock)
-            connection.execute(insert.on_conflict_do_update(["stream"], set_={"clock": insert.excluded.clock}), rows)
+            upsert = insert.on_conflict_do_update(index_elements=["stream"], set_={"clock": insert.excluded.clock})
+            connection.execute(upsert, rows)
     return clocks
 
 
