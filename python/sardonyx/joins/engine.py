@@ -172,9 +172,10 @@ class JoinEngine:
 
     def _with_rebuilt(self, output: JoinOutput, outputs: Sequence[JoinOutput]) -> JoinOutput:
         """Merge the `outputs` of the rebuilt states into that of the main state."""
+        parts = [state.own_part(own) for state, own in zip(self.rebuilt, outputs, strict=True)]
         for state in self.rebuilt:
             output = state.other_part(output)
-        return combined([output, *(state.own_part(own) for state, own in zip(self.rebuilt, outputs, strict=True))])
+        return combined([output, *parts])
 
     def _joined(self, answers: Sequence[Mapping[str, Any]]) -> JoinOutput:
         """The output of some documents, given the core's answers for the main state and for each rebuilt state."""

@@ -66,6 +66,9 @@ class Settled(NamedTuple):
     """For an absence, the ids of the replayed requests that notify nobody. A late request can be due at any time."""
     uncertain_until_us: int = -FOREVER_US
     """Earlier absences may have had a partner that is not stored."""
+    silent_keys: set[tuple[str, ...]] | None = None
+    """For a new total, the keys that have passed the limit without a notification. Such a key may stay above the limit
+    for ever, so the main engine notifies once the documents since the registration pass the limit by themselves."""
 
 
 @dataclass(slots=True)
@@ -95,7 +98,10 @@ class RebuiltState(Generic[_E]):
 
     def answers_for(self, index: _core.Index, name: str) -> bool:
         """Whether it has rebuilt a join as that is in the main engine's index."""
-        return name in self.joins and self.engine.index.join_meaning(name) == index.join_meaning(name)
+        if name not in self.joins:
+            return False
+        rebuilt = self.engine.index  # a meaning is much slower to get than a text
+        return rebuilt.get(name) == index.get(name) or rebuilt.join_meaning(name) == index.join_meaning(name)
 
     def is_needed(self) -> bool:
         """Whether it has results to come. Call it after each batch of documents."""
@@ -118,15 +124,17 @@ class RebuiltState(Generic[_E]):
         """What it answers for in an output of its engine, without the notifications whose ids are `written`."""
         if output.is_empty:
             return output
-        columns = ["subscription_id", "notification_id", "document_ids", "timestamp_us", "kind", "uncertainty"]
+        columns = ["subscription_id", "notification_id", "document_ids", "timestamp_us", "kind", "uncertainty", "key"]
         is_kept, marks = [], []
-        for name, key, documents, time_us, kind, mark in zip(
+        for name, notification_id, documents, time_us, kind, mark, key in zip(
             *output.notifications.select(columns).to_pydict().values(), strict=True
         ):
-            is_own = name in self.joins and time_us <= self.until_us and key not in written
+            is_own = name in self.joins and time_us <= self.until_us and notification_id not in written
             is_kept.append(is_own and self.notifies(name, documents[-1], time_us))
             if is_kept[-1]:
                 self.answered_us = max(self.answered_us, time_us)
+            if is_own and (silent_keys := self.joins[name].silent_keys) is not None:
+                (silent_keys.discard if is_kept[-1] else silent_keys.add)(tuple(key or ()))
             is_uncertain = is_own and kind == "absence" and time_us < self.joins[name].uncertain_until_us
             marks.append(mark or ("before_start" if is_uncertain else None))
         table, errors = output.notifications, output.errors
@@ -137,7 +145,7 @@ class RebuiltState(Generic[_E]):
         return _filtered(output._replace(notifications=table), pa.array(is_kept, pa.bool_()), has_error)
 
     def other_part(self, output: JoinOutput) -> JoinOutput:
-        """An output of the main engine, without the results of the joins that this state has taken over."""
+        """An output of the main engine, without the results that this state has taken over. Call `own_part` first."""
         if output.is_empty:
             return output
         table = output.notifications
@@ -145,7 +153,19 @@ class RebuiltState(Generic[_E]):
         is_own = pc.and_(is_about, pc.less_equal(table["timestamp_us"], self.until_us))
         if self.until_us < FOREVER_US and (latest_us := pc.max(table["timestamp_us"].filter(is_about)).as_py()):
             self.answered_us = max(self.answered_us, latest_us if latest_us > self.until_us else -FOREVER_US)
-        return _filtered(output, pc.invert(is_own), pc.invert(self._is_about(output.errors)))
+        is_kept = pc.or_(pc.invert(is_own), self._take_silent_keys(table))
+        return _filtered(output, is_kept, pc.invert(self._is_about(output.errors)))
+
+    def _take_silent_keys(self, table: pa.RecordBatch) -> pa.Array:
+        """Whether each notification of the main engine is the first for one of the `Settled.silent_keys`."""
+        is_first = [False] * table.num_rows
+        rows = pc.indices_nonzero(pc.and_(pc.equal(table["kind"], "total"), self._is_about(table)))
+        totals = table.select(["subscription_id", "key"]).take(rows)
+        for row, name, key in zip(rows.to_pylist(), *totals.to_pydict().values(), strict=True):
+            if (silent_keys := self.joins[name].silent_keys) and tuple(key or ()) in silent_keys:
+                silent_keys.remove(tuple(key or ()))
+                is_first[row] = True
+        return pa.array(is_first, pa.bool_())
 
     def _is_about(self, table: pa.RecordBatch) -> pa.Array:
         return pc.is_in(table["subscription_id"], pa.array(list(self.joins), pa.string()))
@@ -195,7 +215,9 @@ def copy_joins(index: _core.Index, names: Iterable[str], target: _core.Index, *,
 def add_publishers(index: _core.Index, target: _core.Index, names: Collection[str]) -> set[str]:
     """Copy the joins of `index` whose results reach some joins of `target`. Returns the ids of both."""
     found, readers, publishers = set(names), list(names), dict[str | None, list[str]]()
-    if any((index.join_outline(name) or {}).get("reads_derived") for name in names):
+    # An outline is slow to get, and is needed for only one join of those that read the same streams.
+    by_streams = {tuple(extent[0]): name for name in names if (extent := index.join_extent(name)) is not None}
+    if any((index.join_outline(name) or {}).get("reads_derived") for name in by_streams.values()):
         ids = index.ids()
         for name in ids[len(ids) - index.joins :].to_pylist():  # the joins are last
             publishers.setdefault(index.published_stream(name), []).append(name)
@@ -240,11 +262,18 @@ def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], _E]) -> tu
             add_publishers(index, engine.index, joins)
             changed, missing = engine.restore(saved[start : (start := start + size)])
             settled = {
-                name: Settled(until_us, None if requests is None else frozenset(requests), uncertain_until_us)
-                for name, (until_us, requests, uncertain_until_us) in joins.items()
+                name: _from_json(Settled(*fields))
+                for name, fields in joins.items()
                 if name not in changed and name not in missing
             }
             states.append(RebuiltState(engine, settled, *times_us))
     except (ValueError, TypeError, LookupError) as error:
         raise IndexFormatError(f"the saved state of joins is damaged: {error}") from error
     return saved[start:], states
+
+
+def _from_json(settled: Settled) -> Settled:
+    """Turn the lists of JSON into sets."""
+    requests = None if settled.requests is None else frozenset(settled.requests)
+    silent_keys = None if settled.silent_keys is None else set(map(tuple, settled.silent_keys))
+    return settled._replace(requests=requests, silent_keys=silent_keys)

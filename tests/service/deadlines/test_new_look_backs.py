@@ -4,13 +4,24 @@ import json
 import random
 from dataclasses import replace
 from datetime import timedelta
+from unittest.mock import Mock
 
 import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.service.accounts import editing
 from sardonyx.store import Store, suspension, tables
-from tests.service.deadlines.conftest import GRACE, SPENT, UNSHIPPED, at, for_both_owners, order, payment, ship
+from tests.service.deadlines.conftest import (
+    GRACE,
+    SPENT,
+    UNSHIPPED,
+    at,
+    for_both_owners,
+    on_both,
+    order,
+    payment,
+    ship,
+)
 from tests.service.deadlines.inputs import send
 from tests.service.tenants.conftest import site as site
 
@@ -121,6 +132,43 @@ def test_earlier_documents_count_for_new_results_but_notify_nobody(rig):
     }
 
 
+@on_both
+def test_a_new_total_that_is_above_its_limit_notifies_once_when_the_new_documents_pass_it(rig):
+    rig.start()
+    rig.publish(payment("p0", 5000, 0), payment("p1", 1, 1))
+    rig.subscribe(SPENT)
+    rig.subscribe(SPENT.replace("sum(v) > 1000", "count() > 1"), "count")
+    rig.publish(payment("p2", 600, 10), payment("p3", 0, 80))
+    finish_replays(rig)
+    assert len(engine_of(rig).rebuilt) == 1
+    for number, seconds in enumerate(range(160, 1200, 80), 4):
+        if number in (4, 7):
+            rig.crash()
+            rig.start()
+        rig.publish(payment(f"p{number}", 600, seconds))
+    assert (rig.absent(), rig.absent("count")) == (["p4"], ["p3"])
+
+
+def test_a_new_average_is_not_notified_for_the_new_documents_alone(rig):
+    rig.start()
+    rig.publish(payment("p0", 1100, 0), payment("p1", 100, 1))
+    rig.subscribe(SPENT.replace("sum", "avg"))
+    rig.publish(payment("p2", 1100, 10), payment("p3", 100, 100), payment("p4", 9000, 110))
+    rig.idle(WAIT)
+    assert rig.absent() == ["p4"]
+
+
+def test_a_rebuilt_state_follows_a_registration_without_compiling_its_joins(rig):
+    rig.start()
+    rig.publish(order(0, 0))
+    rig.account.register_many([join(name=f"imported {number}") for number in range(30)])
+    finish_replays(rig)
+    state = engine_of(rig).rebuilt[0]
+    index = Mock(wraps=engine_of(rig).index)
+    state.follow(index)
+    assert (len(state.joins), index.join_meaning.call_count, index.join_outline.call_count) == (30, 0, 1)
+
+
 def test_a_request_that_became_overdue_after_the_last_document_is_no_news(past):
     past.start()
     send(past, order("overdue"))
@@ -196,6 +244,8 @@ def test_merging_changes_no_notification(past, stepwise, is_dated, tenant):
         rig.publish(replace(document, timestamp=rig.clock.now() if is_dated else None, arrival=rig.clock.now()))
         if step >= 20 and step % 2 and waiting:
             rig.subscribe(queries[name := waiting.pop()], name)
+            if name.startswith("total"):
+                rig.account.register(join(queries[name], f"empty {name}"), replay=False)
             registered_at[name] = (step, rig.clock.now(), len(rig.told(f"twin of {name}")))
             while rig.account.is_rebuilding():
                 rig.service.stages.joins.rebuild()
@@ -214,7 +264,11 @@ def test_merging_changes_no_notification(past, stepwise, is_dated, tenant):
         elif name.startswith("pairs"):
             expected = [told.document_id for told in twins[count:]]
         else:
-            expected = [told.document_id for told in twins if int(told.document_id) > step]
+            crossings = [told for told in twins if int(told.document_id) > step]
+            first_by_key = {}
+            for told in sorted([*crossings, *rig.told(f"empty {name}")], key=lambda told: int(told.document_id)):
+                first_by_key.setdefault(str(told.details.key), told)
+            expected = sorted({told.document_id for told in (*crossings, *first_by_key.values())}, key=int)
         assert rig.absent(name) == expected != [], name
 
 

@@ -210,7 +210,7 @@ class Replay:
             name: sorted((after, end) for after, end in spans if after < end and first <= end)
             for name, spans in (("held", self._held), ("paused", self._paused))
         }
-        for name, (until_us, requests, _) in self.state.joins.items():
+        for name, (until_us, requests, *_) in self.state.joins.items():
             times_us = {"edit_us": edit_us, "until_us": until_us, "widened_us": self._widened_us[name]}
             outline = outline_of(self._engine.index, name)
             lenient = periods if outline is not None and outline.awaits_replies else {}
@@ -285,10 +285,13 @@ class Replay:
             owes_nothing = self.is_resumed and not outline.awaits_replies
             owed = () if owes_nothing else former.get(name, ())
             own_times = resumed if owes_nothing else times
-            if (is_new(row) or name in self._extended) and self._engine.clock_us is not None:
+            is_first_look_back = is_new(row) or name in self._extended
+            if is_first_look_back and self._engine.clock_us is not None:
                 own_times = times._replace(passed_us=self._past_until_us(self._edit, outline, times.passed_us))
             given = (owed, new.get(name, ()), known, earlier.get(name, _UNSETTLED), own_times)
             settled = settle(*given) if is_timed else _UNSETTLED
+            if is_first_look_back and _holds_without_the_past(outline):
+                settled = settled._replace(silent_keys=set())
             if row.document > self._edit.document:
                 self._unregistered.insert(0, (row, settled))
             else:
@@ -546,6 +549,12 @@ def is_new(rebuild: Any) -> bool:
 
 def _looks_back(engine: JoinEngine, name: str) -> bool:
     return (outline := outline_of(engine.index, name)) is not None and outline.looks_back
+
+
+def _holds_without_the_past(outline: JoinOutline) -> bool:
+    """Whether it is a total whose crossing by new documents alone is true. Earlier documents can refute an average."""
+    functions = {outline.aggregates[place][0] for place, _, _ in outline.comparisons}
+    return outline.having is not None and "avg" not in functions
 
 
 def _wanted(index: _core.Index, name: str) -> object:
