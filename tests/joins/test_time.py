@@ -95,7 +95,8 @@ def test_what_lies_ahead_within_the_limit_makes_nothing_late(clock: Clock) -> No
     assert told(broker, y("20 days", clock.later(20 * DAY), "forecasts"))[0] == [("forecast", "20 days")]
     # It has come by then, and with it the watermark.
     clock.now += timedelta(hours=2)
-    assert told(broker, y("now", clock.now), y("late", clock.later(-MINUTE - 1))) == (
+    late = y("late", clock.later(-MINUTE - 1))
+    assert told(broker, y("now", clock.now), late) == (
         [("soon", "now")],
         ["late_document"],
     )
