@@ -68,8 +68,8 @@ _LEFT_EARLY = (
     "may have deleted the rest, as Artemis does; let the source catch up, and pause the publishers, before an edit"
 )
 _OUT_OF_ORDER = (
-    "the broker has sent messages out of order, so joins may have missed pairs; give messages timestamps and set "
-    "broker.joins.lateness. Read Artemis over AMQP or STOMP, or at least with MQTT 5"
+    "the broker has sent messages out of order, so joins may have missed pairs; give messages timestamps. "
+    "Read Artemis over AMQP or STOMP, or at least with MQTT 5"
 )
 
 
