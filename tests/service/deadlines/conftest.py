@@ -39,10 +39,15 @@ class Rig:
     def __init__(self, folder, store, runner):
         self.folder, self.store, self.run = folder, store, runner.run
         self.clock, self.service, self.settings, self.tenant = SimulatedClock(), None, {}, None
+        self.joins = {}
+        """Settings of joins for every start of this test."""
 
     def start(self, **settings):
         self.settings |= settings
-        self.service = make(self.folder, self.clock, store=self.store, **self.settings)
+        broker = self.settings.get("broker", {})
+        if self.joins:
+            broker = broker | {"joins": self.joins | broker.get("joins", {})}
+        self.service = make(self.folder, self.clock, store=self.store, **self.settings | {"broker": broker})
         self.run(self.service.start())
         return self.service
 
@@ -114,11 +119,18 @@ def past(rig):
 
 
 @pytest.fixture
+def _without_lateness(rig):
+    rig.joins = {"lateness": 0}
+
+
+@pytest.fixture
 def stepwise(monkeypatch):
     """A registration leaves the replay to the test, and each turn takes one step."""
     monkeypatch.setattr(joins_module, "_REBUILD_SECONDS", 0)
     monkeypatch.setattr(rebuilds, "_TURN_SECONDS", (0, 0))
 
 
+without_lateness = pytest.mark.usefixtures("_without_lateness")
+"""For a test of another rule, which times its dated documents to the second."""
 on_both = pytest.mark.parametrize("rig", ["sqlite", "postgresql"], indirect=True)
 for_both_owners = pytest.mark.parametrize("tenant", [None, "acme"])

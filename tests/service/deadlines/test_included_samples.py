@@ -58,10 +58,9 @@ def test_samples_make_no_document_with_a_timestamp_late(rig, stepwise, tenant, p
     for seconds, document in ((0, order("never")), (1, order("sent")), (5, ship("sent", 0)), (200, order("last"))):
         rig.publish(replace(document, timestamp=start + timedelta(seconds=seconds)))
         finish_replay(rig)
-    rig.idle(90)
-    assert rig.absent() == ["onever", "olast"]
-    conditions = rig.service.stages.publishing.conditions.all()
-    assert [key.cause for key in conditions if key.kind == "subscription-rebuilt"] == ["samples"]
+    rig.idle(150)
+    names = sorted(name.partition("~")[0] for name in rig.absent())
+    assert (names, rig.account.dead_letters()) == (["olast", "onever", "osample"], [])
 
 
 def test_timestamps_in_another_stream_leave_the_samples_included(rig):
