@@ -59,7 +59,7 @@ class Setup:
         source |= self.options
         return ServiceSettings(
             data=self._folder, store=self._database, kafka={self.cluster_name: self.admin.cluster},
-            streams={"s": {"sources": [source], **self.rules}}, broker={"joins": {"grace": "0 s"}},
+            streams={"s": {"sources": [source], **self.rules}}, broker={"joins": {"lateness": 0, "grace": "0 s"}},
         )  # fmt: skip
 
     @asynccontextmanager

@@ -26,7 +26,7 @@ def test_deadlines_fire_once_the_topic_is_read_and_wait_while_it_is_not(tmp_path
     settings = {
         "kafka": {"main": admin.cluster},
         "streams": {"shop": {"sources": [{"kafka": "main", "topic": topic, "group": topic}]}},
-        "broker": {"joins": {"grace": "0 s"}},
+        "broker": {"joins": {"lateness": 0, "grace": "0 s"}},
     }
     service = make(tmp_path, **settings)
     service.register(Subscription("watch", QUERY, "xscl"))
@@ -45,7 +45,8 @@ def test_deadlines_fire_once_the_topic_is_read_and_wait_while_it_is_not(tmp_path
 
 def service_of(folder, admin, topic, query):
     streams = {"shop": {"sources": [{"kafka": "main", "topic": topic, "group": topic}]}}
-    service = make(folder, kafka={"main": admin.cluster}, streams=streams, broker={"joins": {"grace": "0 s"}})
+    broker = {"joins": {"lateness": 0, "grace": "0 s"}}
+    service = make(folder, kafka={"main": admin.cluster}, streams=streams, broker=broker)
     service.register(Subscription("watch", query.replace("depot/", "shop/"), "xscl"))
     return service
 

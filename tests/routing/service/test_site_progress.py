@@ -32,7 +32,7 @@ def test_absences_wait_for_the_backlog_of_a_stopped_site(cluster, tmp_path, monk
         return any(f"wait for the site {sites.prefix}{site}," in text for text in warnings)
 
     sites = Sites(tmp_path, cluster[0], [("a", "b")], partitions=2)
-    service = make(tmp_path, site=site_file(sites, "a"), broker={"joins": {"grace": "0 s"}})
+    service = make(tmp_path, site=site_file(sites, "a"), broker={"joins": {"lateness": 0, "grace": "0 s"}})
     service.register(Subscription("unshipped", UNSHIPPED, "xscl"))
     with sites.running("a") as workers, client_of(service) as client:
         with sites.running("b"):

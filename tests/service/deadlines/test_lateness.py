@@ -11,7 +11,7 @@ from sardonyx import Document
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.model import Stamp, to_microseconds
 from sardonyx.store.reading import history
-from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, for_both_owners, on_both, order, ship
+from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, on_both, order, ship
 from tests.service.deadlines.inputs import SHIPPED, kinds, pending, rebuild, send
 from tests.support.databases import sql
 from tests.support.migrated import BACK_TO_0031
@@ -125,13 +125,9 @@ def test_more_lateness_repeats_no_alarm_and_loses_none(rig, tenant, end, is_upgr
         rig.start(broker={})
         assert all(published.is_duplicate for published in rig.publish(*documents))
         assert pending(rig) == ["o2", "o3"]
-        (stream_set,) = rig.service.stages.joins.status.find(
-            rig.account.scope.stored("watch")
-        ).broker.joins.stream_sets()
-        assert (stream_set.watermark_us, stream_set.lateness_us) == (
-            to_microseconds(documents[-1].timestamp),
-            60_000_000,
-        )
+        join = rig.service.stages.joins.status.find(rig.account.scope.stored("watch"))
+        (stream_set,) = join.broker.joins.stream_sets()
+        assert (stream_set.watermark_us, stream_set.lateness_us) == (to_microseconds(at(65)), 60_000_000)
         end(rig)
     rig.start()
     rig.idle(121 + GRACE)

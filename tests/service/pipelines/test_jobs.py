@@ -32,7 +32,7 @@ pytest.importorskip("pyspark")
 from tests.support.growing import Job, driving, on_event_loop
 
 STREAMS = {"s": {"profile": "cap", "sources": [{"pipeline": "job"}]}}
-BROKER = {"joins": {"grace": "0 s"}}
+BROKER = {"joins": {"lateness": 0, "grace": "0 s"}}
 SHIPPED = "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]"
 UNSHIPPED = "/order[id->a] NOT FOLLOWED BY{a = b, 1 s} /ship[id->b]"
 
@@ -272,7 +272,7 @@ def test_the_operator_sees_lag_counts_and_dead_letters(tmp_path: Path, database:
 
 @on_event_loop
 async def test_a_backlog_that_exceeds_the_join_state_waits_in_the_store(tmp_path: Path, database: str) -> None:
-    async with following(tmp_path, database, broker={"joins": {"state_bytes": 400_000}}) as service:
+    async with following(tmp_path, database, broker={"joins": {"lateness": 0, "state_bytes": 400_000}}) as service:
         service.register(join("unshipped", UNSHIPPED))
         with driving(service.settings) as driver:
             job = Job(driver)
