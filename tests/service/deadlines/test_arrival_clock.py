@@ -68,7 +68,8 @@ def test_a_retried_reply_counts_although_the_stream_was_dated_before(past):
     sources = [Given(label="depot", make=lambda _: depot, interval=5)]
     rig.start()
     rig.subscribe()
-    rig.publish(replace(order(1), timestamp=rig.clock.now()), replace(ship(0, 0), timestamp=rig.clock.now()))
+    now = rig.clock.now()
+    rig.publish(*(replace(document, timestamp=now, arrival=now) for document in (order(1), ship(0, 0))))
     rig.stop()
     poll = start_polling(rig, streams={"shop": {"clock": "arrival"}, "depot": {"clock": "arrival", "sources": sources}})
     poll()

@@ -285,7 +285,7 @@ def test_a_refused_document_counts_only_for_the_streams_that_are_derived_from_it
 @pytest.mark.parametrize(("dated", "matters"), [(["shop"], False), ([], True)])
 def test_a_backlog_changes_a_total_only_if_its_documents_are_undated(dated, matters):
     backlog = Outage("backlog", at(10), at(50), "queue", "shop")
-    assert may_affect(backlog, (at(0), at(60)), at(0), ["shop"], dated, JoinSettings()) == matters
+    assert may_affect(backlog, (at(0), at(60)), at(0), ["shop"], dated, JoinSettings().grace) == matters
 
 
 def test_a_quiet_period_outlasts_a_crash(rig):

@@ -90,7 +90,7 @@ def test_next_waits_for_the_watermark_and_keeps_its_order(rig, tenant):
 def test_a_next_pair_has_the_id_that_releases_issued_and_no_second_after_a_crash(rig, rule, lateness):
     query = "shop/train[@id->a] NEXT{a = b, 1 h} shop/train[@id->b]"
     trains = [Document(f"t{n}", f"<train id='{n // 2}'/>", "shop", at(30 * n)) for n in range(3)]
-    (broker := Broker()).register("watch", query, language="xscl")
+    (broker := Broker(lateness=0)).register("watch", query, language="xscl")
     (plain,) = [each.notification_id for each in broker.publish_many(trains)]
     expected = notification_id("shop", plain) if (rule, lateness) == (None, "0 s") else plain
     rig.start(broker={"notification_ids": rule, "joins": {"lateness": lateness}})
@@ -292,7 +292,7 @@ def test_a_store_writes_what_a_broker_fires(tmp_path):
         store.register_many([("watch", UNSHIPPED, "xscl")])
         broker = store.broker()
         store.publish([order(1), order(2, 70)], broker)
-        assert len(store.advance(at(200), broker)) == 1
+        assert len(store.advance(at(200), broker)) == 2
         found = [(each.document_id, each.kind, each.due) for _, each in store.notifications()]
     assert found == [("o1", "absence", at(60)), ("o2", "absence", at(130))]
     with closing(sqlite3.connect(tmp_path / "store.db")) as database:
