@@ -912,6 +912,8 @@ class JoinState:
         """See `JoinEngine.keep_utc`."""
     def keep_utc_like(self, other: JoinState) -> None:
         """Read local times as UTC for the stream sets for which another state does."""
+    def assume_undated_except(self, dated: list[str]) -> None:
+        """For a restored state that does not tell the kinds of its documents: only these streams were dated."""
     def used_streams(self) -> list[str]:
         """The named streams that have had a document."""
     def stream_sets(

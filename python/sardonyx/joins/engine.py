@@ -226,6 +226,11 @@ class JoinEngine:
         for state in self.rebuilt:
             state.engine.set_lateness(lateness_us)
 
+    def assume_undated_except(self, dated: Collection[str]) -> None:
+        """For a restored state that does not tell the kinds of its documents: only these streams were dated."""
+        for engine in (self, *(state.engine for state in self.rebuilt)):
+            engine._state.assume_undated_except(list(dated))
+
     def join(
         self, arrived: Arrived, together: bool = False, threads: int = 1, matching: Matching | None = None
     ) -> JoinOutput:

@@ -442,6 +442,11 @@ impl JoinState {
         py.detach(|| self.session.keep_utc_like(&other.session));
     }
 
+    /// For a restored state that does not tell the kinds of its documents: all but the `dated` streams were undated.
+    fn assume_undated_except(&self, py: Python<'_>, dated: Vec<String>) {
+        py.detach(move || self.session.assume_undated_except(&dated));
+    }
+
     /// The named streams that have had a document.
     fn used_streams(&self, py: Python<'_>) -> Vec<String> {
         py.detach(|| self.session.used_streams())

@@ -10,7 +10,7 @@ from sardonyx import Broker, Document, JoinSettings
 from sardonyx.service.joins.details.uncertain_totals import may_affect
 from sardonyx.store.details import Outage
 from sardonyx.store.joins.lookup import JoinLookup
-from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, order, ship
+from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, order, ship, without_lateness
 from tests.service.deadlines.inputs import SHIPPED, Feed, kinds, pending, rebuild, seconds, send, start, take_over
 
 
@@ -57,6 +57,7 @@ def test_requests_that_waited_in_a_queue_get_their_absences_also_through_further
     assert (len(expected), kinds(rig)) == (3, ["late_document"])
 
 
+@without_lateness
 def test_other_operators_do_not_see_a_late_request(rig):
     start(rig, shop := Feed(rig, "shop"))
     rig.subscribe(UNSHIPPED.replace("1 min", "1 h"))
@@ -74,6 +75,7 @@ def test_other_operators_do_not_see_a_late_request(rig):
     assert kinds(rig) == 2 * ["late_document"]
 
 
+@without_lateness
 def test_a_backlog_of_heartbeats_tells_only_of_the_gaps(rig):
     def beat(name, second):
         return Document(f"{name}{second}", f"<beat><id>{name}</id></beat>", "shop", at(second))
@@ -106,6 +108,7 @@ def test_a_dated_request_that_is_sent_again_after_downtime_gets_its_absence(rig,
     assert rig.service.stages.joins._deadlines.broker(rig.account.scope.prefix).stats()["join_state_units"] < 2
 
 
+@without_lateness
 def test_a_request_stays_late_if_there_was_no_room_for_the_replies_after_it(rig):
     joins = {"state_bytes": 20_000, "timestamps": {"shop": "/*/@at"}}
     start(rig, shop := Feed(rig, "shop"), broker={"joins": joins}, join_queue_bytes=0)
@@ -115,6 +118,7 @@ def test_a_request_stays_late_if_there_was_no_room_for_the_replies_after_it(rig)
     assert (pending(rig), kinds(rig)) == (["o100"], ["late_document"])
 
 
+@without_lateness
 @pytest.mark.parametrize("seed", range(3))
 def test_sources_that_catch_up_in_any_order_give_the_absences_of_the_documents_in_time_order(rig, seed):
     chance, feeds = random.Random(seed), [Feed(rig, name) for name in ("shop", "shop", "depot", "depot")]
@@ -170,6 +174,7 @@ def test_an_absence_is_uncertain_if_its_request_may_have_been_sent_again_after_i
     assert doubts(rig) == {"o1": ["down"], "o2": [], "o3": []}
 
 
+@without_lateness
 def test_a_dated_reply_may_also_come_after_a_request_that_was_sent_again(past):
     past.start(publisher_retry_seconds=60)
     past.subscribe()
@@ -196,6 +201,7 @@ def test_an_absence_after_downtime_is_uncertain_if_an_earlier_reply_cannot_be_ru
     assert doubts(past) == {"o1": ["down"]}
 
 
+@without_lateness
 def test_a_count_that_falls_during_downtime_is_uncertain(rig):
     rig.start()
     rig.subscribe("shop/order GROUP{1 min} HAVING count() < 1")
@@ -205,6 +211,7 @@ def test_a_count_that_falls_during_downtime_is_uncertain(rig):
     assert doubts(rig) == {"o1": ["down"]}
 
 
+@without_lateness
 @pytest.mark.parametrize(
     ("having", "causes"),
     [
@@ -251,6 +258,7 @@ def test_a_rising_count_is_certain_whatever_its_result_shows(rig):
     assert doubts(rig) == {"o2": []}
 
 
+@without_lateness
 @pytest.mark.parametrize(("before", "held", "counts"), [(30, 0, True), (30, 200, True), (99, 200, False)])
 def test_a_refused_document_counts_from_the_start_of_the_window_of_a_total(past, monkeypatch, before, held, counts):
     start(past, shop := Feed(past, "shop"))
@@ -268,6 +276,7 @@ def test_a_refused_document_counts_from_the_start_of_the_window_of_a_total(past,
     assert ("refused" in doubts(past)["o2"]) == counts
 
 
+@without_lateness
 @for_both_owners
 @pytest.mark.parametrize(("stream", "causes"), [("depot", ["refused"]), ("shop", []), ("other", [])])
 def test_a_refused_document_counts_only_for_the_streams_that_are_derived_from_its_own(rig, tenant, stream, causes):

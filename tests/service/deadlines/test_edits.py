@@ -5,7 +5,16 @@ import sqlalchemy as sa
 
 from sardonyx import Subscription
 from sardonyx.store import Store, tables
-from tests.service.deadlines.conftest import GRACE, SPENT, UNSHIPPED, for_both_owners, on_both, order, payment
+from tests.service.deadlines.conftest import (
+    GRACE,
+    SPENT,
+    UNSHIPPED,
+    for_both_owners,
+    on_both,
+    order,
+    payment,
+    without_lateness,
+)
 from tests.service.tenants.conftest import site as site
 
 RULE = UNSHIPPED.replace("1 min", "1 h")
@@ -15,6 +24,7 @@ def reworded(query):
     return "(: ask Ana :)\r\n" + query.replace(" ", "\n  ") + "\n"
 
 
+@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -42,6 +52,7 @@ def test_deadlines_and_totals_continue(rig, tenant, then):
     assert (rig.absent(), len(rig.told("spent"))) == (["o1"], 1)
 
 
+@without_lateness
 def test_an_import_while_the_service_is_down(rig):
     rig.start()
     rig.subscribe()

@@ -24,6 +24,7 @@ from tests.service.deadlines.conftest import (
     order,
     payment,
     ship,
+    without_lateness,
 )
 
 
@@ -33,6 +34,7 @@ def execute(rig, statement):
         return result.all() if result.returns_rows else None
 
 
+@without_lateness
 @on_both
 @for_both_owners
 def test_an_absence_fires_after_its_window_and_the_grace(rig, tenant):
@@ -55,6 +57,7 @@ def test_an_absence_fires_after_its_window_and_the_grace(rig, tenant):
     assert b"sardonyx_notifications_total 1.0" in rig.service.metrics.text()
 
 
+@without_lateness
 @for_both_owners
 def test_a_total_and_what_it_publishes(rig, tenant):
     rig.start()
@@ -117,6 +120,7 @@ def test_an_idle_service_with_nothing_due_logs_no_advance(rig):
     assert execute(rig, "SELECT * FROM sardonyx_join_advance WHERE calls > 0 OR document > 0") == []
 
 
+@without_lateness
 def test_the_deadline_of_a_tenant_fires_while_only_other_streams_are_busy(rig):
     rig.start()
     rig.become("acme")
@@ -127,6 +131,7 @@ def test_the_deadline_of_a_tenant_fires_while_only_other_streams_are_busy(rig):
     assert rig.absent() == ["o1"]
 
 
+@without_lateness
 def test_a_document_fires_the_deadlines_of_its_streams_without_taking_their_place(rig):
     rig.start()
     rig.subscribe()
@@ -138,6 +143,7 @@ def test_a_document_fires_the_deadlines_of_its_streams_without_taking_their_plac
     assert [(each.document, each.stream) for each in rig.told()] == [(first.number, "shop")]
 
 
+@without_lateness
 def test_the_derived_stream_of_a_tenant_does_not_lead_to_a_document_of_the_operator(rig):
     rig.start()
     rig.become("acme")
@@ -151,6 +157,7 @@ def test_the_derived_stream_of_a_tenant_does_not_lead_to_a_document_of_the_opera
     assert b"secret" not in (told.payload or b"")
 
 
+@without_lateness
 @on_both
 def test_a_notification_outlives_its_document(rig):
     rig.start(streams={"shop": {"keep_days": 0.0001}})
@@ -169,6 +176,7 @@ def test_a_notification_outlives_its_document(rig):
     assert rig.service.ends()[0] == 0
 
 
+@without_lateness
 def test_an_absence_keeps_to_the_area_of_its_subscription(rig):
     rig.start(streams={"alerts": {"profile": "cap"}})
     query = "alerts/cap:alert[cap:identifier->a] NOT FOLLOWED BY{a = b, 1 min} depot/ship[order->b]"
@@ -200,6 +208,7 @@ def lose_snapshots(rig):
         path.unlink()
 
 
+@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -219,6 +228,7 @@ def test_after_a_restart_nothing_fires_again_or_early(rig, tenant, end):
     assert rig.absent() == ["o1", "o2"]
 
 
+@without_lateness
 @for_both_owners
 def test_an_advance_that_cannot_be_written_is_repeated(rig, tenant, monkeypatch):
     rig.start()
@@ -234,6 +244,7 @@ def test_an_advance_that_cannot_be_written_is_repeated(rig, tenant, monkeypatch)
     assert rig.absent() == ["o1"]
 
 
+@without_lateness
 def test_a_restored_backup_fires_what_it_lacks_under_the_same_id(rig, tmp_path):
     settings = rig.start().settings
     rig.subscribe()
@@ -252,6 +263,7 @@ def test_a_restored_backup_fires_what_it_lacks_under_the_same_id(rig, tmp_path):
     assert [each.notification_id for each in rig.told()] == ids
 
 
+@without_lateness
 @for_both_owners
 @pytest.mark.parametrize("by_document", [False, True])
 def test_many_deadlines_fire_in_steps(rig, tenant, by_document, monkeypatch):
@@ -276,6 +288,7 @@ def test_many_deadlines_fire_in_steps(rig, tenant, by_document, monkeypatch):
     assert sorted(rig.absent()) == sorted(f"o{number}" for number in range(1, 95))
 
 
+@without_lateness
 def test_a_tenant_pays_for_what_its_deadlines_fire(rig):
     rig.start()
     rig.become("acme", notification_bytes_per_day=1000)

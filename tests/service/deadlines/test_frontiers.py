@@ -14,7 +14,17 @@ from sardonyx.service.joins.engines.deadlines import DueDeadlines
 from sardonyx.store import tables
 from sardonyx.store.joins import join_advances
 from sardonyx.store.service.maintenance import retention
-from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, on_both, order, ship
+from tests.service.deadlines.conftest import (
+    GRACE,
+    UNSHIPPED,
+    Rig,
+    at,
+    for_both_owners,
+    on_both,
+    order,
+    ship,
+    without_lateness,
+)
 from tests.service.deadlines.inputs import (
     SHIPPED,
     Feed,
@@ -153,6 +163,7 @@ def test_sources_that_catch_up_one_after_another_end_their_deadlines(rig, tenant
     assert (rig.absent("shipped"), rig.account.dead_letters()) == (["s4", "s2"], [])
 
 
+@without_lateness
 def test_a_late_reply_ends_only_open_absences_also_after_a_restart(rig):
     items = "shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} depot/ship[order->b]"
     rig.start()
@@ -319,6 +330,7 @@ def test_an_idle_service_does_not_log_each_poll(past):
     assert join_advances.last(past.service.store) == before
 
 
+@without_lateness
 @pytest.mark.parametrize(
     ("rig", "tenant", "payload"),
     [("sqlite", "acme", UNTIMED), ("postgresql", None, UNTIMED), ("sqlite", None, "<ship>")],
@@ -354,6 +366,7 @@ def test_an_absence_is_uncertain_if_retention_has_deleted_possible_partners_befo
     assert rig.told()[0].details.outages[0].cause == "rebuilt"
 
 
+@without_lateness
 @on_both
 def test_an_absence_is_uncertain_if_another_program_has_stored_a_possible_partner(rig):
     rig.start()
@@ -381,6 +394,7 @@ def test_registration_warns_of_sources_whose_order_cannot_be_made_up_for(rig):
     assert warnings(chain) == ""  # the source holds the watermark
 
 
+@without_lateness
 @pytest.mark.parametrize(("busy", "delay"), [(None, GRACE + 0.5), ("other", GRACE + 0.5), ("shop", 1)])
 def test_a_dated_absence_waits_for_the_grace_only_while_its_streams_get_no_document(rig, busy, delay):
     start(rig, depot := Feed(rig, "depot"))
@@ -398,6 +412,7 @@ def test_a_dated_absence_waits_for_the_grace_only_while_its_streams_get_no_docum
     assert elapsed - 2 == delay
 
 
+@without_lateness
 def test_a_join_of_a_faster_stream_does_not_move_the_frontier_of_an_absence(rig):
     start(rig, depot := Feed(rig, "depot"))
     rig.subscribe()

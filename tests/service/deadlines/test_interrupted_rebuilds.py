@@ -4,7 +4,7 @@ import pytest
 
 from sardonyx.store import tables
 from sardonyx.store.joins import join_rebuilds
-from tests.service.deadlines.conftest import GRACE, for_both_owners, order, ship
+from tests.service.deadlines.conftest import GRACE, for_both_owners, order, ship, without_lateness
 from tests.service.deadlines.inputs import rebuild, seconds, send
 
 pytestmark = pytest.mark.usefixtures("stepwise")
@@ -119,6 +119,7 @@ def test_a_reply_during_a_rebuild_meets_a_positive_lower_bound(past):
     assert past.absent() == ["o2"]
 
 
+@without_lateness
 def test_a_dated_reply_is_too_late_however_long_the_rebuild_takes(rig):
     rig.start()
     rig.subscribe(unshipped(1000))

@@ -16,7 +16,7 @@ from tests.service.receiver import receiving
 from tests.service.standby.node import nodes
 
 QUERY = "shop/order[id->a] NOT FOLLOWED BY{a = b, 1 s} shop/ship[order->b]"
-SETTINGS = {"broker": {"joins": {"grace": "500 ms"}}}
+SETTINGS = {"broker": {"joins": {"lateness": 0, "grace": "500 ms"}}}
 ROUNDS = pytest.mark.parametrize("rounds", [1, pytest.param(12, marks=[pytest.mark.soak, pytest.mark.timeout(900)])])
 
 

@@ -9,7 +9,7 @@ from sardonyx import Document, Subscription
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.service.delivery import timed
 from sardonyx.service.joins.details import overtaking
-from tests.service.deadlines.conftest import GRACE, UNSHIPPED, order, ship
+from tests.service.deadlines.conftest import GRACE, UNSHIPPED, order, ship, without_lateness
 from tests.service.deadlines.inputs import Feed, rebuild
 from tests.service.scripted_sources import Given
 
@@ -36,6 +36,7 @@ def causes(rig, name):
     return {absence.document_id: [outage.cause for outage in absence.details.outages] for absence in rig.told(name)}
 
 
+@without_lateness
 @pytest.mark.parametrize(
     ("tenant", "disturbance"), [(None, None), ("acme", None), (None, "restart"), (None, "rebuild"), (None, "failure")]
 )
@@ -79,6 +80,7 @@ def test_a_look_back_with_crossed_keys_is_marked(past):
     assert causes(past, "watch") == {"BC": ["backlog"], "AB": []}
 
 
+@without_lateness
 @pytest.mark.parametrize("tenant", [None, "acme"])
 def test_a_published_absence_with_an_outage_gives_a_notice_if_it_can_answer_another(past, tenant):
     shop, depot = start_by_arrival(past, is_shared=True)
@@ -102,6 +104,7 @@ def test_a_published_absence_with_an_outage_gives_a_notice_if_it_can_answer_anot
     assert b'subscription="watch"' in payload
 
 
+@without_lateness
 @pytest.mark.parametrize(
     ("tenant", "disturbance"), [(None, None), ("acme", None), (None, "restart"), (None, "failure"), (None, "too much")]
 )
@@ -164,6 +167,7 @@ def test_a_malformed_time_header_is_ignored_only_under_the_arrival_clock():
     assert reader.read(b"<a/>", headers | {"stream": "depot"}, "m").message.fault.kind == "timestamp"
 
 
+@without_lateness
 def test_a_predecessor_counts_after_a_crash(rig):
     rig.start()
     rig.subscribe(FIRST)
@@ -177,6 +181,7 @@ def test_a_predecessor_counts_after_a_crash(rig):
     assert (first.document_id, first.details.summary) == ("o1", "No order preceded order 1 within 1 hour")
 
 
+@without_lateness
 @pytest.mark.parametrize("tenant", [None, "acme"])
 @pytest.mark.parametrize(
     "query", [UNSHIPPED + "[xs:integer(order) > 0]", UNSHIPPED.replace("a = b", "a = b WHERE xs:integer(b) > 0")]

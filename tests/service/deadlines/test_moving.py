@@ -15,7 +15,7 @@ from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.service.delivery.log_end import LogEnd
 from sardonyx.store.service.maintenance import moving
-from tests.service.deadlines.conftest import GRACE, at, order, ship
+from tests.service.deadlines.conftest import GRACE, at, order, ship, without_lateness
 
 
 def rows(url, **options):
@@ -40,6 +40,7 @@ def fill(rig):
     return rig.service.settings
 
 
+@without_lateness
 @pytest.mark.parametrize("schema", [None, "My%Shop"])
 def test_all_goes_on(past, database, tmp_path, schema):
     settings = fill(past)
@@ -65,6 +66,7 @@ def test_all_goes_on(past, database, tmp_path, schema):
         assert (past.absent(), past.absent("notes")) == (["o2"], ["a", "c"])
 
 
+@without_lateness
 def test_a_backup_continues_above_all_numbers_since(past, database, tmp_path):
     settings = fill(past)
     backup(settings, tmp_path / "monday.db")
@@ -80,6 +82,7 @@ def test_a_backup_continues_above_all_numbers_since(past, database, tmp_path):
     assert past.told("notes")[-1].number > last + 1_000_000
 
 
+@without_lateness
 def test_sources_are_not_read_for_a_store_that_was_left_empty(past, database, tmp_path):
     settings = fill(past)
     past.stop()
@@ -99,6 +102,7 @@ def move(rig, database):
     rig.store = database
 
 
+@without_lateness
 def test_deadlines_outlast_their_deleted_documents(past, database, caplog):
     past.start()
     for tenant in ("acme", None):
@@ -130,6 +134,7 @@ def test_deleted_notifications_are_no_lost_commits(past, database):
         assert end.rewound_to is None
 
 
+@without_lateness
 def test_after_an_early_start_with_nul_and_with_lookups(past, database, caplog):
     past.store = database
     past.start()

@@ -9,10 +9,21 @@ import sqlalchemy as sa
 from sardonyx import Document
 from sardonyx.service.contracts.sources import MessageBatch, Source
 from sardonyx.store import Store
-from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, on_both, order, ship
+from tests.service.deadlines.conftest import (
+    GRACE,
+    UNSHIPPED,
+    Rig,
+    at,
+    for_both_owners,
+    on_both,
+    order,
+    ship,
+    without_lateness,
+)
 from tests.service.deadlines.inputs import Depot, start_with
 
 
+@without_lateness
 @for_both_owners
 def test_deadlines_wait_for_a_failing_source_of_their_streams(rig, tenant):
     poll = start_with(rig, depot := Depot())
@@ -38,6 +49,7 @@ def test_deadlines_wait_for_a_failing_source_of_their_streams(rig, tenant):
     assert rig.account.deadlines().held == ()
 
 
+@without_lateness
 @pytest.mark.parametrize(("has_failed", "causes"), [(False, []), (True, ["failing"])])
 def test_a_backlog_of_dated_replies_that_has_been_read_leaves_no_doubt(rig, has_failed, causes):
     poll = start_with(rig, depot := Depot())
@@ -54,6 +66,7 @@ def test_a_backlog_of_dated_replies_that_has_been_read_leaves_no_doubt(rig, has_
     assert [(told.document_id, [it.cause for it in told.details.outages]) for told in rig.told()] == [("o1", causes)]
 
 
+@without_lateness
 def test_a_notice_during_an_outage_fires_nothing_and_makes_nothing_late(rig):
     poll = start_with(rig, depot := Depot())
     rig.subscribe()
@@ -69,6 +82,7 @@ def test_a_notice_during_an_outage_fires_nothing_and_makes_nothing_late(rig):
     assert (rig.absent(), rig.service.dead_letters(), rig.service.deadlines().open) == ([], [], 0)
 
 
+@without_lateness
 def test_a_deadline_waits_for_the_next_poll(rig):
     poll = start_with(rig, depot := Depot(), interval=300)
     rig.subscribe()
@@ -84,6 +98,7 @@ def test_a_deadline_waits_for_the_next_poll(rig):
     assert [(each.document_id, each.details.outages) for each in rig.told()] == [("o1", ())]
 
 
+@without_lateness
 def test_after_a_start_deadlines_wait_until_a_pushed_source_has_caught_up(rig):
     class Pushed(Source):
         async def batches(self):
@@ -118,6 +133,7 @@ def test_after_a_start_deadlines_wait_until_a_pushed_source_has_caught_up(rig):
     task.cancel()
 
 
+@without_lateness
 @on_both
 def test_other_streams_force_no_absence_and_it_names_the_outage_also_after_a_restart(rig):
     poll = start_with(rig, depot := Depot())
@@ -142,6 +158,7 @@ def test_other_streams_force_no_absence_and_it_names_the_outage_also_after_a_res
     assert str(said["failing"]).startswith("The source warehouse of the stream depot was failing between ")
 
 
+@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -163,6 +180,7 @@ def test_downtime_does_not_count_but_each_run_does(rig, tenant, end):
     assert [(each.cause, each.until - each.since) for each in told.details.outages] == 2 * [("down", timedelta(days=1))]
 
 
+@without_lateness
 def test_a_pause_of_the_process_does_not_count(rig):
     rig.start()
     rig.subscribe()
@@ -173,6 +191,7 @@ def test_a_pause_of_the_process_does_not_count(rig):
     assert rig.absent() == []
 
 
+@without_lateness
 def test_time_without_the_database_does_not_count(rig, monkeypatch):
     def fail(_store):
         raise sa.exc.OperationalError("", None, OSError("the database is away"))

@@ -20,6 +20,7 @@ from tests.service.deadlines.conftest import (
     order,
     payment,
     ship,
+    without_lateness,
 )
 from tests.service.deadlines.inputs import Feed, send, start
 from tests.support.migrated import BACK_TO_0031
@@ -37,6 +38,7 @@ def backdate(past):
             connection.execute(column.table.update().where(column > now + timedelta(days=1)).values({column: now}))
 
 
+@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -153,6 +155,7 @@ def test_downtime_in_a_pause_counts_once(past):
     assert past.absent() == ["o1"]
 
 
+@without_lateness
 def test_a_request_is_not_reported_again_after_a_pause_that_outlasts_its_notification(rig):
     rig.start()
     rig.subscribe()
@@ -167,6 +170,7 @@ def test_a_request_is_not_reported_again_after_a_pause_that_outlasts_its_notific
     assert rig.absent() == []
 
 
+@without_lateness
 def test_pairs_and_look_backs_of_a_pause_notify_nobody(rig):
     queries = {
         "pairs": "shop/order[id->a] FOLLOWED BY{a = b, 1 min} depot/ship[order->b]",
@@ -215,6 +219,7 @@ def test_absences_are_uncertain_if_only_wanted_documents_were_stored_in_the_paus
     assert "subscription-rebuilt" in [key.kind for key in past.service.stages.publishing.conditions.all()]
 
 
+@without_lateness
 def test_a_name_and_an_endpoint_change_no_deadline(rig):
     rig.start()
     rig.subscribe()
@@ -226,6 +231,7 @@ def test_a_name_and_an_endpoint_change_no_deadline(rig):
     assert (rig.absent(), rig.account.subscription("watch").shown_name) == (["o1"], "Late orders")
 
 
+@without_lateness
 @on_both
 def test_no_join_runs_while_the_join_that_feeds_it_is_paused(rig, tmp_path):
     def load(**paused):
@@ -260,6 +266,7 @@ def test_no_join_runs_while_the_join_that_feeds_it_is_paused(rig, tmp_path):
         assert not load(watch=True, relay=True, clean=True)
 
 
+@without_lateness
 @on_both
 def test_an_absence_is_uncertain_while_no_join_publishes_to_its_stream(rig):
     def letters():
@@ -301,6 +308,7 @@ def test_an_absence_is_uncertain_while_no_join_publishes_to_its_stream(rig):
             connection.execute(tables.dead_letter.delete())
 
 
+@without_lateness
 @on_both
 def test_the_migration_records_the_requests_that_were_reported_before_it(rig):
     def reported():

@@ -11,7 +11,16 @@ import requests
 
 from sardonyx import Broker
 from sardonyx.store.joins import join_snapshots
-from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, for_both_owners, on_both, order, ship
+from tests.service.deadlines.conftest import (
+    GRACE,
+    UNSHIPPED,
+    Rig,
+    for_both_owners,
+    on_both,
+    order,
+    ship,
+    without_lateness,
+)
 from tests.service.deadlines.inputs import Depot, certain, other, seconds, send, start_with, undated
 from tests.service.process import serving
 from tests.support.kafka_admin import until
@@ -48,6 +57,7 @@ def test_a_reply_that_waited_in_a_failing_source_is_in_time(past, tenant, is_bus
     assert (rig.told("shipped"), rig.service.dead_letters()) == ([], [])
 
 
+@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -104,6 +114,7 @@ def test_a_rebuilt_state_has_the_pauses(rig, tenant):
     ]
 
 
+@without_lateness
 @pytest.mark.parametrize(
     ("down", "settings", "wait"), [(100, {}, 100), (864_000, {}, 3600), (5000, {"publisher_retry_seconds": 3700}, 3700)]
 )
@@ -126,6 +137,7 @@ def test_an_overdue_deadline_waits_for_retries_as_long_as_the_outage_up_to_a_lim
     assert certain(past) == certain(past, "bounded") == [("o1", due, ())]
 
 
+@without_lateness
 @pytest.mark.parametrize("is_dated", [False, True])
 def test_nights_without_the_service_do_not_add_up(past, is_dated):
     past.start(publisher_retry_seconds=18)
@@ -195,6 +207,7 @@ def test_the_owner_is_told_of_windows_that_are_shorter_than_the_wait_for_retries
     assert told == [(past.account.scope.prefix, 1, True)] * (has_deadline and has_reply)
 
 
+@without_lateness
 def test_a_retried_reply_counts_without_a_dead_letter_if_its_stream_lags_behind_the_clock(past):
     past.start()
     past.subscribe()
@@ -232,6 +245,7 @@ def test_each_window_is_reported_once_although_a_pause_is_announced_late(past):
     assert (counts, certain(rig, "longer")) == ([1], [("o1", began + seconds(120), ())])
 
 
+@without_lateness
 def test_a_pause_does_not_excuse_a_reply_whose_own_time_is_too_late(past):
     past.start()
     past.subscribe()
@@ -258,6 +272,7 @@ def test_an_absence_stays_uncertain_if_the_outage_may_have_held_up_its_own_docum
     assert [each.cause for each in past.told()[0].details.outages] == ["failing"]
 
 
+@without_lateness
 def test_a_source_that_has_just_recovered_is_not_said_to_be_failing(rig):
     poll = start_with(rig, depot := Depot())
     rig.subscribe()

@@ -12,11 +12,22 @@ from sardonyx.service.api.atom import atom
 from sardonyx.store import Delivery
 from tests.service.channels.conftest import mailbox as mailbox
 from tests.service.conftest import soon
-from tests.service.deadlines.conftest import GRACE, SPENT, UNSHIPPED, at, for_both_owners, order, payment, ship
+from tests.service.deadlines.conftest import (
+    GRACE,
+    SPENT,
+    UNSHIPPED,
+    at,
+    for_both_owners,
+    order,
+    payment,
+    ship,
+    without_lateness,
+)
 from tests.service.receiver import receiving
 from tests.service.tenants.conftest import site as site
 
 
+@without_lateness
 def test_a_mail_and_a_feed_say_what_happened(rig, mailbox):
     rig.start(channels={"mail": {"url": mailbox.url()}})
     rig.run(endpoints.put(rig.service, "ana", channel="mail", recipient="ana@example.org"))
@@ -41,6 +52,7 @@ def test_a_mail_and_a_feed_say_what_happened(rig, mailbox):
     assert entry.find("{*}link").get("href") == "http://host/documents/1"
 
 
+@without_lateness
 def test_a_webhook_gets_further_fields_only_for_joins_over_time(rig):
     rig.start()
     context = receiving()

@@ -15,7 +15,18 @@ from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.delivery import timed
 from sardonyx.service.joins.time.frontiers import ClockHistory
 from sardonyx.store.joins import join_advances
-from tests.service.deadlines.conftest import GRACE, SPENT, UNSHIPPED, Rig, at, for_both_owners, order, payment, ship
+from tests.service.deadlines.conftest import (
+    GRACE,
+    SPENT,
+    UNSHIPPED,
+    Rig,
+    at,
+    for_both_owners,
+    order,
+    payment,
+    ship,
+    without_lateness,
+)
 from tests.service.deadlines.inputs import (
     SHIPPED,
     Feed,
@@ -35,6 +46,7 @@ FIRST = UNSHIPPED.replace("NOT FOLLOWED BY", "NEXT")
 HOLD_TIMEOUT = 300
 
 
+@without_lateness
 @for_both_owners
 def test_a_backlog_is_not_late_for_a_join_without_deadlines(past, tenant):
     start(past, shop := Feed(past, "shop"), depot := Feed(past, "depot"))
@@ -48,6 +60,7 @@ def test_a_backlog_is_not_late_for_a_join_without_deadlines(past, tenant):
     assert past.service.stages.joins._deadlines.engine(past.account.scope.prefix).stats()["join_state_units"] < 3
 
 
+@without_lateness
 @pytest.mark.parametrize(
     ("rig", "tenant", "end"),
     [
@@ -102,6 +115,7 @@ def test_the_only_source_of_a_join_delays_no_pair_and_logs_no_report(past):
     assert not any(each.advance.progress for each in join_advances.after(past.service.store, 0, 0, [""]))
 
 
+@without_lateness
 @for_both_owners
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_a_total_waits_for_a_failing_source_until_the_timeout_and_is_then_uncertain(past, tenant, is_busy):
@@ -132,6 +146,7 @@ def test_a_total_waits_for_a_failing_source_until_the_timeout_and_is_then_uncert
     assert (pairs(past)[1:], pairs(past, "absent")) == ([("q", None)], [("o1", None)])
 
 
+@without_lateness
 def test_a_pair_of_next_that_fires_past_a_failing_source_is_uncertain(past):
     start(past, depot := Feed(past, "depot"), broker={"joins": {"hold_timeout": "20 s"}})
     past.subscribe(FIRST)
@@ -157,6 +172,7 @@ def test_a_source_holds_again_from_the_first_document_of_its_backlog(past):
     assert (past.absent(), kinds(past)) == (["s1"], [])
 
 
+@without_lateness
 def test_a_slow_poll_is_no_stall_and_a_source_that_no_join_reads_gives_no_notice(past):
     start(past, hourly := Feed(past, "shop"), blog := Feed(past, "blog"), broker={"joins": {"hold_timeout": "20 s"}})
     past.subscribe(SPENT)
@@ -215,6 +231,7 @@ def test_each_partition_holds_the_watermark_until_it_is_read_or_found_empty(rig)
     task.cancel()
 
 
+@without_lateness
 def test_the_files_of_one_listing_do_not_make_each_other_late(past, tmp_path, monkeypatch):
     monkeypatch.setattr("sardonyx.service.connectors.folder._BYTES", 1)
     (folder := tmp_path / "in").mkdir()
@@ -242,6 +259,7 @@ def drop(path, xml, second, changed_at=1e9):
     os.utime(path, (changed_at, changed_at))
 
 
+@without_lateness
 def test_a_file_that_is_still_being_copied_is_not_overtaken(past, tmp_path):
     poller = dated_folder(past, folder := tmp_path / "in")
     past.subscribe(SHIPPED.replace("depot/", "shop/"))
@@ -254,6 +272,7 @@ def test_a_file_that_is_still_being_copied_is_not_overtaken(past, tmp_path):
     assert (past.absent(), kinds(past)) == (["a"], [])
 
 
+@without_lateness
 def test_the_hold_of_a_folder_with_a_lasting_fault_ends_although_files_keep_coming(past, tmp_path):
     def step():
         second = next(seconds)
@@ -267,6 +286,7 @@ def test_the_hold_of_a_folder_with_a_lasting_fault_ends_although_files_keep_comi
     assert (pairs(past), len(notices(past))) == ([("1", "unread_input")], 1)
 
 
+@without_lateness
 @pytest.mark.parametrize("fails", [False, True])
 def test_an_absence_with_a_slow_clock_does_not_share_the_frontier_of_another(past, fails):
     start(past, depot := Feed(past, "depot"))
@@ -285,6 +305,7 @@ def test_an_absence_with_a_slow_clock_does_not_share_the_frontier_of_another(pas
     assert (past.absent(), past.absent("ahead")) == (["o2"], ["o9"])
 
 
+@without_lateness
 @pytest.mark.parametrize("end", [Rig.stop, Rig.crash])
 def test_a_stream_is_still_dated_after_a_restart(past, end):
     start(past, depot := Feed(past, "depot"))
@@ -300,6 +321,7 @@ def test_a_stream_is_still_dated_after_a_restart(past, end):
     assert [each.details.due for each in past.told()] == [began + timedelta(minutes=1)]
 
 
+@without_lateness
 def test_streams_that_no_join_reads_get_no_dead_letters_and_change_no_deadline(past):
     start(past, blog := Feed(past, "blog"))
     past.subscribe(UNSHIPPED.replace("depot/", "shop/"))

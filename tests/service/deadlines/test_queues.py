@@ -34,6 +34,7 @@ QUERIES = {"watch": UNSHIPPED, "shipped": SHIPPED}
 
 
 def set_up(rig, tenant=None, joins=None, **settings):
+    rig.joins = {"lateness": 0}  # `LIMIT` has room for one window
     shop, depot = Feed(rig, "shop"), Feed(rig, "depot")
     broker = {"notification_ids": "without_stream", "joins": joins or ({} if tenant else {"state_bytes": LIMIT})}
     start(rig, shop, depot, broker=broker, **settings)

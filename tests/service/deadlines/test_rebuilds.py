@@ -18,6 +18,7 @@ from tests.service.deadlines.conftest import (
     order,
     payment,
     ship,
+    without_lateness,
 )
 from tests.service.deadlines.inputs import Feed, start
 
@@ -47,6 +48,7 @@ def take_turns(rig, count):
     return all(rig.service.stages.joins.rebuild() for _ in range(count))
 
 
+@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -75,6 +77,7 @@ def test_a_longer_window_keeps_open_deadlines_and_reports_no_request_again(rig, 
     assert not any(each.details.uncertainty for each in rig.told())
 
 
+@without_lateness
 @for_both_owners
 def test_a_shorter_window_fires_the_overdue_deadlines_once(rig, tenant):
     rig.start()
@@ -92,6 +95,7 @@ def test_a_shorter_window_fires_the_overdue_deadlines_once(rig, tenant):
     assert rig.absent() == [*reported, "ooverdue", "oopen"]
 
 
+@without_lateness
 def test_a_request_is_not_reported_again_after_its_notification_is_deleted(rig):
     rig.start()
     rig.subscribe()
@@ -104,6 +108,7 @@ def test_a_request_is_not_reported_again_after_its_notification_is_deleted(rig):
     assert rig.absent() == []
 
 
+@without_lateness
 def test_an_edit_after_downtime_keeps_the_deadlines_that_wait_for_retries(past):
     rig = past
     rig.start()
@@ -125,6 +130,7 @@ def test_an_edit_after_downtime_keeps_the_deadlines_that_wait_for_retries(past):
     assert rig.absent() == ["o2"]
 
 
+@without_lateness
 @pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize("is_replayed", [False, True])
 def test_a_request_that_has_waited_in_a_source_is_uncertain_if_older_than_the_replay(
@@ -151,6 +157,7 @@ def test_a_request_that_has_waited_in_a_source_is_uncertain_if_older_than_the_re
     assert marks == {"olate": None if is_replayed else "before_start", "otimely": None}
 
 
+@without_lateness
 @for_both_owners
 def test_replayed_pairs_and_totals_notify_nobody_but_count(rig, tenant):
     rig.start()
@@ -167,6 +174,7 @@ def test_replayed_pairs_and_totals_notify_nobody_but_count(rig, tenant):
     assert (rig.absent("pairs"), [each.details.total for each in rig.told("spent")]) == (["s2"], ["1800"])
 
 
+@without_lateness
 def test_a_total_that_was_about_to_be_notified_still_is(rig):
     rig.start()
     rig.subscribe(SPENT)
@@ -176,6 +184,7 @@ def test_a_total_that_was_about_to_be_notified_still_is(rig):
     assert rig.absent() == ["p2"]
 
 
+@without_lateness
 def test_a_quiet_period_continues(rig):
     query = "shop/payment[card->c][amount > 100] QUIET{c, 1 min}"
     rig.start()
@@ -201,6 +210,7 @@ def test_a_look_back_is_right_and_certain_until_the_main_state_takes_over(rig, t
     assert [(each.document_id, each.details.uncertainty) for each in rig.told()] == [(f"s{n}", None) for n in (2, 4, 5)]
 
 
+@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -229,6 +239,7 @@ def test_documents_that_arrive_during_a_replay_notify_once(rig, stepwise, tenant
     assert rig.absent() == ["s1", "s4", "s2", "s5", "s3"]
 
 
+@without_lateness
 def test_a_second_edit_during_a_replay_reaches_back_as_far_as_the_first_query(rig, stepwise):
     rig.start()
     rig.subscribe(within(1000))
@@ -240,6 +251,7 @@ def test_a_second_edit_during_a_replay_reaches_back_as_far_as_the_first_query(ri
     assert rig.absent() == ["ofirst", "osecond"]
 
 
+@without_lateness
 @pytest.mark.parametrize("how", ["removed", "suspended"])
 def test_a_join_that_was_removed_or_suspended_has_no_past(rig, how):
     rig.start()
@@ -260,6 +272,7 @@ def test_a_join_that_was_removed_or_suspended_has_no_past(rig, how):
     assert waiting(rig) == ["o2"]
 
 
+@without_lateness
 def test_an_import_lets_each_join_begin_at_its_own_time(rig):
     rig.start()
     for name in "ab":
@@ -269,6 +282,7 @@ def test_an_import_lets_each_join_begin_at_its_own_time(rig):
     assert (waiting(rig, "a"), waiting(rig, "b"), rebuilt_states(rig)) == (["oa", "ob"], ["ob"], 1)
 
 
+@without_lateness
 @for_both_owners
 def test_a_new_join_replays_on_request_and_reports_nothing_that_is_overdue(rig, tenant):
     rig.start()
@@ -280,6 +294,7 @@ def test_a_new_join_replays_on_request_and_reports_nothing_that_is_overdue(rig, 
     assert rig.absent() == ["oopen"]
 
 
+@without_lateness
 def test_retention_marks_absences_and_takes_nothing_from_other_joins(rig):
     rig.clock.move(at(200) - rig.clock.now() + timedelta(days=1))
     rig.start(streams={"shop": {"keep_days": None}, "depot": {"keep_days": 1}})
@@ -301,6 +316,7 @@ def test_retention_marks_absences_and_takes_nothing_from_other_joins(rig):
     assert "of the stream 'depot' from before 2025-05-01 00:03 UTC are past keep_days" in condition.text
 
 
+@without_lateness
 def test_a_store_that_is_younger_than_its_retention_has_lost_nothing(rig):
     rig.start(streams={"shop": {"keep_days": 1}, "depot": {"keep_days": 1}})
     rig.publish(Document("o1", order(1).payload, "shop"))
@@ -353,6 +369,7 @@ def test_an_unfinished_replay_is_shown_to_its_owner(rig, stepwise):
     assert not (rig.account.deadlines().is_rebuilding or rig.account.pending("watch").is_rebuilding)
 
 
+@without_lateness
 @for_both_owners
 def test_derived_streams(rig, tenant):
     unpaid = "late/result[order/id->a] NOT FOLLOWED BY{a = c, 1 min} shop/payment[card->c]"
@@ -371,6 +388,7 @@ def test_derived_streams(rig, tenant):
     assert [(each.subscription_id, each.kind) for each in rig.account.dead_letters()] == [("reader", "join_state")]
 
 
+@without_lateness
 def test_a_tenants_replay_waits_for_its_cpu_time(rig, stepwise):
     rig.start()
     rig.become("acme", cpu_seconds_per_minute=6)
@@ -384,6 +402,7 @@ def test_a_tenants_replay_waits_for_its_cpu_time(rig, stepwise):
     assert waiting(rig) == ["o1"]
 
 
+@without_lateness
 def test_a_replay_that_does_not_fit_is_reported(rig):
     rig.start()
     rig.become("acme", join_state_bytes=50_000)

@@ -20,7 +20,7 @@ SHORTLY = timedelta(microseconds=1)
 @pytest.fixture(autouse=True)
 def _started(rig, monkeypatch):
     stop_jobs(monkeypatch, "writing queued notifications", "matching delayed subscriptions")
-    rig.start()
+    rig.start(broker={"joins": {"lateness": 0}})
     refuse(rig, "notification", "document_id LIKE '_2' AND subscription_id LIKE '%picky'")
 
 

@@ -15,13 +15,14 @@ from sardonyx.service.notices.notices import has_tie
 from sardonyx.store import Delivery
 from sardonyx.store.details import Outage
 from tests.service.conftest import soon
-from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, on_both, order, ship
+from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, on_both, order, ship, without_lateness
 from tests.service.deadlines.inputs import SHIPPED, Feed, send, start
 from tests.service.receiver import receiving
 from tests.service.tenants.conftest import site as site
 from tests.support.feeds import reported
 
 
+@without_lateness
 @pytest.mark.parametrize("is_retried", [False, True])
 def test_an_absence_whose_reply_was_not_later_than_its_request_is_uncertain(past, is_retried):
     past.start()
@@ -147,6 +148,7 @@ def test_no_reply_is_searched_for_if_the_query_rules_out_an_earlier_one(past, se
     assert (past.absent(), searches) == (["o3"], ["watch"] * is_searched)
 
 
+@without_lateness
 @pytest.mark.parametrize(
     "reason", [None, "second source", "partitions", "HTTP", "failure", "retried entry", "unfinished file"]
 )
@@ -233,6 +235,7 @@ def test_the_api_and_the_console_show_ties(site):
     assert "Equal timestamps have prevented a pair" in operator.get("/subscriptions/shipped")
 
 
+@without_lateness
 @for_both_owners
 def test_a_reply_after_its_absence_gives_one_notice(past, tenant):
     past.start()

@@ -11,7 +11,18 @@ from sardonyx.service.api.atom import atom
 from sardonyx.store import Delivery
 from tests.service.channels.conftest import mailbox as mailbox
 from tests.service.conftest import soon
-from tests.service.deadlines.conftest import GRACE, SPENT, UNSHIPPED, at, for_both_owners, on_both, order, payment, ship
+from tests.service.deadlines.conftest import (
+    GRACE,
+    SPENT,
+    UNSHIPPED,
+    at,
+    for_both_owners,
+    on_both,
+    order,
+    payment,
+    ship,
+    without_lateness,
+)
 
 ITEMS = "shop/order[@id->i][item[n > 0]/sku->a] NOT FOLLOWED BY{i = j AND b = a, 1 min} depot/ship[@of->j][sku->b]"
 
@@ -24,6 +35,7 @@ def summaries(rig, name):
     return sorted(each.details.summary.removesuffix(" within 1 minute") for each in rig.told(name))
 
 
+@without_lateness
 @on_both
 @for_both_owners
 def test_an_absence_names_its_item(rig, tenant):
@@ -42,6 +54,7 @@ def test_an_absence_names_its_item(rig, tenant):
     assert summaries(rig, "path") == [f"No ship followed order with sku {sku}" for sku in "AC"]
 
 
+@without_lateness
 @pytest.mark.parametrize(("variable", "element"), [("y", "id"), ("a'", "id"), ("y", "संख्या")])
 def test_the_names_in_a_query_change_neither_its_title_nor_its_backtest(rig, variable, element):
     query = f"shop/order[{element}->a][id->i] NOT FOLLOWED BY{{i = {variable}, 1 min}} depot/ship[order->{variable}]"
@@ -53,6 +66,7 @@ def test_the_names_in_a_query_change_neither_its_title_nor_its_backtest(rig, var
     assert len(rig.account.backtest(Subscription("draft", query, "xscl")).blocks) == 2
 
 
+@without_lateness
 def test_a_selected_result_gives_the_key_and_total_only_if_it_has_the_default_form(rig):
     rig.start()
     parts = "<key name='card'>*{substring($c, 3)}</key><total>{$total}</total><currency>EUR</currency>"
@@ -66,6 +80,7 @@ def test_a_selected_result_gives_the_key_and_total_only_if_it_has_the_default_fo
     assert other.details.summary == "Sum of amount for card 4711 is more than 1000 within 10 minutes"
 
 
+@without_lateness
 def test_an_absence_names_a_bounded_key_or_else_its_document(rig):
     rig.start()
     rig.subscribe()
@@ -84,6 +99,7 @@ def test_an_absence_names_a_bounded_key_or_else_its_document(rig):
     assert summaries(rig, "spaced") == [f"No ship followed order 7 with sku {sku}" for sku in "AC"]
 
 
+@without_lateness
 def test_a_total_names_what_it_adds_up(rig):
     rig.start()
     block = "shop/payment->x[card->c][amount->v]"

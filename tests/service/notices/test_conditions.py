@@ -207,6 +207,7 @@ def test_a_stuck_source_and_its_removal(rig, monkeypatch):
 @pytest.mark.parametrize("tenant", [None, "acme"])
 def test_deadlines_that_are_overdue_are_told_to_their_owner(rig, tenant):
     depot = Depot()
+    rig.joins = {"lateness": 0}
     poll, depot.is_up = start_with(rig, depot), False
     rig.become(tenant)
     rig.subscribe()

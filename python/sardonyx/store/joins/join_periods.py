@@ -32,6 +32,14 @@ class Period(NamedTuple):
     keeps_utc: bool = False
     """Whether local times have counted as UTC beside any other time."""
 
+    @property
+    def knows_dated_streams(self) -> bool:
+        """Whether the streams beyond `dated` may count as undated in a snapshot that does not say so itself.
+
+        With a single watermark, the store kept no list of dated streams. But without lateness, the kinds were alike.
+        """
+        return self.fired == "readers" or (self.fired == "all" and not self.lateness_us)
+
 
 def load(store: Store, settings: JoinSettings) -> list[Period]:
     """All periods, oldest first. The last has no end."""

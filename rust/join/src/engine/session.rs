@@ -336,6 +336,11 @@ impl Session {
         sets.into_iter().for_each(|set| engine.state.watermarks.forms.keep_utc(set));
     }
 
+    /// For a restored state that does not tell the kinds of its documents: all but the `dated` streams were undated.
+    pub fn assume_undated_except(&self, dated: &[String]) {
+        self.lock().state.watermarks.assume_undated_except(dated);
+    }
+
     /// The named streams that have had a document.
     pub fn used_streams(&self) -> Vec<String> {
         self.lock().state.watermarks.clocks().map(|(stream, _)| stream.to_owned()).collect()

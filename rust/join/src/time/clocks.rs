@@ -48,6 +48,15 @@ impl Clocks {
         Clocks { latest, has_unknown_origins: latest != NEVER, ..Clocks::default() }
     }
 
+    /// Lets the documents of unknown origins count as undated, unless a dated document has followed them.
+    pub(super) fn assume_undated(&mut self) {
+        if self.has_unknown_origins && self.dated == NEVER {
+            self.has_unknown_origins = false;
+            self.undated = self.latest;
+            self.first_undated = self.first_undated.min(self.latest);
+        }
+    }
+
     #[inline]
     pub(super) fn observe(&mut self, clock: i64, origin: TimeOrigin) {
         self.latest = self.latest.max(clock);

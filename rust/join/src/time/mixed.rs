@@ -33,6 +33,22 @@ pub(crate) struct Lag {
 }
 
 impl Watermarks {
+    /// For a restored state that does not tell the kinds of its documents: all but the `dated` streams were undated.
+    /// The empty name stands for the documents without a stream.
+    pub(crate) fn assume_undated_except(&mut self, dated: &[String]) {
+        let is_dated = |name: &str| dated.iter().any(|stream| stream == name);
+        let has_dated = is_dated("") || self.clocks().any(|(name, _)| is_dated(name));
+        let is_undated = |name: Option<&str>| name.map_or(!has_dated, |name| !is_dated(name));
+        for stream in self.streams.iter_mut().filter(|stream| is_undated(stream.name.as_deref())) {
+            stream.clocks.assume_undated();
+        }
+        for set in &mut self.sets {
+            if set.origins.iter().all(|slot| is_undated(self.streams[*slot].name.as_deref())) {
+                set.position.clocks.assume_undated();
+            }
+        }
+    }
+
     /// Prepares for a dated document of the stream `slot`, so that no undated document makes it late.
     #[inline]
     pub(crate) fn expect_dated(&mut self, slot: StreamSlot, clock: i64) -> bool {

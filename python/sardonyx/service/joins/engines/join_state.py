@@ -269,6 +269,8 @@ class JoinMemory(ABC):
             except SardonyxError as error:
                 _log.error("rebuilding the join state of %s from stored documents: %s: %s", _name(owner), place, error)
             else:
+                if period.knows_dated_streams:
+                    broker.joins.assume_undated_except(period.dated)
                 self._unsaved.discard(owner)
                 self._saved[owner] = _Position(snapshot.document, snapshot.advance)
                 return self._saved[owner]
