@@ -307,7 +307,7 @@ def test_a_reply_after_its_absence_is_also_a_dead_letter_just_after_a_restart(ri
 
 
 def test_what_documents_have_made_due_behind_a_hold_does_not_wait_for_grace(rig):
-    start(rig, shop := Feed(rig, "shop"), broker={"joins": {"grace": "1 d"}})
+    start(rig, shop := Feed(rig, "shop"), broker={"joins": {"lateness": 0, "grace": "1 d"}})
     rig.subscribe(f"{SPENT} QUIET{{c, 1 h}}")
     rig.publish(payment("large", 2000, 0), payment("later", 1, 5))
     rig.idle(9)
