@@ -22,6 +22,10 @@ def join_as_logged(engine: JoinEngine, arrived: Arrived, period: Period, threads
         engine.keep_utc()
     if period.fired == "followers":
         return engine.join(arrived, threads=threads)
+    if period.fired == "all" and period.knows_dated_streams and arrived.streams is not None:
+        # The store has not marked the stamps of that period.
+        is_dated = pc.is_in(arrived.streams, pa.array(list(period.dated), pa.string()))
+        arrived = arrived._replace(undated=pc.invert(is_dated))
     before_us = engine.clock_us
     output = engine.join(_dated_beside(arrived, period.dated, engine), threads=threads)
     if (clock_us := engine.clock_us) is not None and clock_us != before_us:
