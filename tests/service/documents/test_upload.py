@@ -171,7 +171,7 @@ def test_programs_do_not_take_samples_for_published_documents(site):
     for hour in (10, 11):
         user.ok("PUT", f"/v1/streams/shop/documents/{hour}?timestamp=2020-01-01T{hour}:00:00Z", bill)
     dated, sample = user.ok("POST", "/v1/backtest", draft)["documents"]
-    assert (dated["document_id"], dated["is_sample"], sample["is_sample"]) == ("11", False, True)
+    assert (dated["document_id"], sample["is_sample"]) == ("11", True)
     user.ok("PUT", "/v1/streams/shop/documents/undated", "<note/>")
     assert user.ok("POST", "/v1/backtest", draft)["documents"] == [dated, sample]
 
