@@ -456,7 +456,8 @@ class Registration:
         if rows := [row for row in rows if prefixes[row] not in tenants]:
             index = self._policy.judge()
             joins = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl")
-            joins = joins.where(IS_IN_FORCE).order_by(_subscription.version)
+            may_publish = _subscription.query.icontains("PUBLISH")  # no other join is part of a cycle
+            joins = joins.where(IS_IN_FORCE, may_publish).order_by(_subscription.version)
             for stored in as_tables(connection, joins, tabular.SCHEMA):
                 index.register(stored, stored=True)
             # A row that replaces a join by a filter may break a cycle.
