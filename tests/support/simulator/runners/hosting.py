@@ -60,7 +60,7 @@ class Host:
             account = self.service.account(owner)
             own = {query.id for query in self._world.queries if query.tenant == owner}
             found.notifications += [
-                _notified(each) for each in account.notifications(limit=_ALL) if each.subscription_id in own
+                notified_of(each) for each in account.notifications(limit=_ALL) if each.subscription_id in own
             ]
             found.dead_letters += [(each.kind, each.document_id) for each in account.dead_letters(limit=_ALL)]
         return found
@@ -99,7 +99,7 @@ class RealTimeHost(Host):
         return publishing.joins._timekeeper.queues.owners() or has_timers
 
 
-def _notified(stored):
+def notified_of(stored):
     details = stored.details
     kind, due = ("match", None) if details is None else (details.kind, details.due)
     doubt = details and ("outage" if details.outages else details.uncertainty)
