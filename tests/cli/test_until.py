@@ -80,7 +80,7 @@ def test_people_read_what_happened(nodes):
 
 
 def test_every_output_shows_the_uncertainty():
-    Path("a.xml").write_text("<ship at='0'><id>1</id></ship>")
+    Path("a.xml").write_text("<ship at='-1'><id>1</id></ship>")
     lines = json_lines(match("--json").stdout)
     absence, derived = (line for line in lines if "uncertainty" in line)
     assert (absence["document_id"], absence["uncertainty"]) == ("b.xml", "tie")

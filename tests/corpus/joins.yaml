@@ -3,7 +3,7 @@
 # Time
 
 - name: join-followed-by-ends
-  rule: FOLLOWED BY holds when 0 < t2 - t1 <= T, both ends as written.
+  rule: FOLLOWED BY holds when 0 <= t2 - t1 <= T, both ends as written.
   subscriptions:
     q: S//order->o[.//sku->a] FOLLOWED BY{a = b, 10} S//ship->s[.//sku->b]
   documents:
@@ -16,7 +16,7 @@
     - {id: end, at: "110", xml: <ship><sku>K</sku></ship>}
     - {id: beyond, at: "110.000001", xml: <ship><sku>K</sku></ship>}
   notifications:
-    q: [[o, just-after], [o, end]]
+    q: [[o, same], [o, just-after], [o, end]]
 
 - name: join-join-ends
   rule: JOIN holds when |t1 - t2| <= T, whichever came first.
@@ -35,7 +35,7 @@
     turned: [[before, o], [same, o], [end, o]]
 
 - name: join-window-of-nothing
-  rule: A window of 0 leaves JOIN the equal timestamps, and FOLLOWED BY nothing.
+  rule: A window of 0 leaves only the equal timestamps.
   subscriptions:
     join: S//a->x[k->v] JOIN{v = w, 0} S//b->y[k->w]
     followed: S//a->x[k->v] FOLLOWED BY{v = w, 0 us} S//b->y[k->w]
@@ -45,7 +45,7 @@
     - {id: c, at: "5.000001", xml: <b><k>1</k></b>}
   notifications:
     join: [[a, b]]
-    followed: []
+    followed: [[a, b]]
 
 - name: join-window-of-a-microsecond
   rule: The finest window is a microsecond.
@@ -60,7 +60,7 @@
     - {id: d, at: "5.000002", xml: <b><k>1</k></b>}
   notifications:
     join: [[a, before], [a, b], [a, c]]
-    followed: [[a, c]]
+    followed: [[a, b], [a, c]]
 
 - name: join-window-units
   rule: A number without unit is seconds; units and ISO 8601 durations say the same.
@@ -132,7 +132,7 @@
     q: [[a, b], [a, c]]
 
 - name: join-equal-times
-  rule: At equal times JOIN finds the pair once and FOLLOWED BY none.
+  rule: At equal times JOIN and FOLLOWED BY each find the pair once.
   subscriptions:
     followed: S//order->o[.//sku->a] FOLLOWED BY{a = b, 10} S//ship->s[.//sku->b]
     join: S//order->o[.//sku->a] JOIN{a = b, 10} S//ship->s[.//sku->b]
@@ -142,7 +142,7 @@
     - {id: s1, at: "5", xml: <ship><sku>K</sku></ship>}
     - {id: o2, at: "5", xml: <order><sku>K</sku></order>}
   notifications:
-    followed: []
+    followed: [[o1, s1], [o2, s1]]
     join: [[o1, s1], [o2, s1]]
     turned: [[s1, o1], [s1, o2]]
 
@@ -190,7 +190,7 @@
   late: [s1]
 
 - name: join-late-by-its-own-streams
-  rule: A join has the watermark of the streams that it reads; without a named stream, that of all documents.
+  rule: A join has the watermark of the streams that it reads; without a named stream, of those that have had its paths.
   subscriptions:
     q: S//a->x[k->v] JOIN{v = w, 100} S//b->y[k->w]
     all: //a->x[k->v] JOIN{v = w, 100} //b->y[k->w]
@@ -204,8 +204,8 @@
     - {id: b4, at: "18", xml: <b><k>1</k></b>}
   notifications:
     q: [[a, b1], [a, b2], [a, b3]]
-    all: [[a, b2]]
-  late: [b1, b3, b4]
+    all: [[a, b1], [a, b2], [a, b3]]
+  late: [b4]
 
 - name: join-batch-is-not-late
   rule: The documents of one batch do not make each other late; the next batch is judged by all of it.
@@ -856,7 +856,7 @@
     - {id: c4, at: "25", xml: <c><k>1</k></c>}
     - {id: c5, at: "25.000001", xml: <c><k>1</k></c>}
   notifications:
-    q: [[a, b, c3], [a, b, c4]]
+    q: [[a, b, c2], [a, b, c3], [a, b, c4]]
 
 - name: join-chain-last-comes-first
   rule: In a chain of JOINs the document of the last block may be the first in time; the parts wait for each other.

@@ -144,7 +144,7 @@ def test_later_results_inherit_the_mark_of_their_derived_document(reader, runner
     ]
     orders = [event("order", key, key) for key in (1, 2, 3)]
     batches = [
-        [*orders, event("ship", 3, 3, "<v>1</v>"), event("ship", 1, 5, "<v>x</v>")],
+        [*orders, event("ship", 3, 2.9, "<v>1</v>"), event("ship", 1, 5, "<v>x</v>")],
         [event("tick", 1, 90)],
         [event("tick", 2, 1000)],
         [event("call", key, 2000 + key) for key in (1, 2, 3)],
@@ -213,7 +213,9 @@ def test_a_total_inherits_only_from_the_documents_that_it_counts():
 
 def test_no_inherited_mark_is_lost_among_very_many():
     broker, keys = joining(overdue() + " PUBLISH lost", READERS["absence"]), range(8300)
-    found, _ = played(broker, [event(name, key, key / 100) for key in keys for name in ("order", "ship")])
+    found, _ = played(
+        broker, [event(name, key, key / 100 + at) for key in keys for name, at in (("ship", 0), ("order", 0.01))]
+    )
     assert [result.uncertainty for result in found if result.subscription_id == "1"] == ["tie"] * len(keys)
 
 

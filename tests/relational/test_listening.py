@@ -169,7 +169,7 @@ def test_overlapping_reads_of_the_horizon(listener: Listener, database: str) -> 
 
 def test_the_command_prints_the_fields_of_joins(database: str) -> None:
     subscriptions = [
-        Subscription("unshipped", "/order NOT FOLLOWED BY{1 h} /ship PUBLISH lost", "xscl"),
+        Subscription("unshipped", "/order NOT FOLLOWED BY{1 us TO 1 h} /ship PUBLISH lost", "xscl"),
         Subscription("reader", "/result", stream="lost"),
         Subscription("plain", "/order"),
     ]

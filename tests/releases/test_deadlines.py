@@ -29,6 +29,10 @@ for recorded in (EXPECTED[release] for release in ("65502f1", "be2618e", "49b9b8
     recorded["out of order"] = [
         row for row in recorded["out of order"] if ["order 5 at 5"] not in row and row[1] != "reader"
     ]
+# A reply with the timestamp of its request now counts, whether it was stored or comes after the upgrade.
+for recorded in (EXPECTED[release] for release in FORMATS if "two clocks" in EXPECTED[release]):
+    recorded["two clocks"] = [row for row in recorded["two clocks"] if row[-1] != "tie"]
+TIED = "replies in the second of their requests"
 
 
 def with_former_lateness(scenario: deadlines.Scenario) -> deadlines.Scenario:
@@ -41,7 +45,7 @@ def with_former_lateness(scenario: deadlines.Scenario) -> deadlines.Scenario:
 
 SCENARIOS = {name: with_former_lateness(scenario) for name, scenario in deadlines.ALL_SCENARIOS.items()}
 
-CASES = [(release, name) for release in FORMATS for name in EXPECTED[release]]
+CASES = [(release, name) for release in FORMATS for name in EXPECTED[release] if name != TIED]
 
 each_scenario = pytest.mark.parametrize(("release", "name"), CASES)
 
@@ -131,6 +135,23 @@ def test_every_join_of_the_fixture_depends_on_the_state(release: str, name: str,
     assert missed | unsuppressed >= queries.keys()
 
 
+@pytest.mark.parametrize(("release", "name"), [("30c70b4", TIED)])
+def test_stored_joins_count_the_replies_in_the_second_of_their_requests(release: str, name: str, state: Path) -> None:
+    settings, _, after = SCENARIOS[name]
+    broker = Broker.load(state.with_suffix(".sdx"), settings)
+    broker.restore_state(state)
+    found = answers(broker, after, release)
+    assert [(row[1], row[4][0]) for row in found if row not in EXPECTED[release][name]] == [
+        ("redacted", "order 2 at 09:00:30"),
+        ("shipped", "order 2 at 09:00:30"),
+    ]
+    assert [(row[1], row[4][0]) for row in EXPECTED[release][name] if row not in found] == [
+        ("gap", "beat 1 at 09:00:10"),
+        ("unshipped", "order 2 at 09:00:30"),
+        ("unshipped", "order 1 at 09:00:00"),
+    ]
+
+
 @each_scenario
 def test_the_default_lateness_changes_only_when_results_come(release: str, name: str, state: Path) -> None:
     settings, _, after = deadlines.ALL_SCENARIOS[name]
@@ -155,7 +176,8 @@ def test_nothing_that_the_release_has_reported_is_reported_again(
     reported = json.loads((FIXTURES / release / "deadlines/reported.json").read_text())[name]
     notification_ids = [row[3] for row in reported + found if row[1]]
     assert len(notification_ids) == len(set(notification_ids))
-    assert set(notification_ids) >= {row[3] for row in EXPECTED[release][name] if row[1]} != set()
+    due = [row for row in EXPECTED[release][name] if row[1] and (name != TIED or row[1] == "silent")]
+    assert set(notification_ids) >= {row[3] for row in due} != set()
 
 
 def test_a_late_reply_that_the_release_did_not_count_still_marks_its_absence() -> None:

@@ -21,17 +21,19 @@ from tests.service.receiver import receiving
 from tests.service.tenants.conftest import site as site
 from tests.support.feeds import reported
 
+NEXT = SHIPPED.replace("FOLLOWED BY", "NEXT")
+
 
 @without_lateness
 @pytest.mark.parametrize("is_retried", [False, True])
-def test_an_absence_whose_reply_was_not_later_than_its_request_is_uncertain(past, is_retried):
+def test_an_absence_whose_reply_came_just_before_its_request_is_uncertain(past, is_retried):
     past.start()
     context = receiving()
     receiver = past.run(context.__aenter__())
     past.run(endpoints.put(past.service, "hook", receiver.url))
     past.subscribe(wishes=Delivery(endpoint="hook"))
     past.subscribe(UNSHIPPED.replace("1 min", "-10 s TO 1 min"), "bounded")
-    documents = (ship(1, 0), order(1), order(2))
+    documents = (ship(1, -1), order(1), order(2))
     send(past, *documents) if is_retried else past.publish(*documents)
     past.idle(62 + GRACE)
     past.run(soon(lambda: len(receiver.taken) == 2))
@@ -210,7 +212,7 @@ def test_a_pair_that_a_tie_prevents_gives_one_notice_which_makes_nothing_late(ri
 
     rig.start()
     rig.become(tenant)
-    rig.subscribe(SHIPPED if tenant else SHIPPED.replace("shop/", "/").replace("depot/", "/"))
+    rig.subscribe(NEXT if tenant else NEXT.replace("shop/", "/").replace("depot/", "/"))
     assert not has_tie(rig.account, rig.account.subscription("watch"))
     tie(1, 0)
     rig.crash()
@@ -224,9 +226,9 @@ def test_a_pair_that_a_tie_prevents_gives_one_notice_which_makes_nothing_late(ri
 
 def test_the_api_and_the_console_show_ties(site):
     operator = site.start()
-    operator.subscribe("shipped", SHIPPED, language="xscl")
+    operator.subscribe("shipped", NEXT, language="xscl")
     operator.subscribe("watch", UNSHIPPED, language="xscl")
-    for each in (order(1), ship(1, 0), order(2, 100)):
+    for each in (ship(1, -1), order(1), order(3), ship(3, 0), order(2, 200)):
         path = f"/v1/streams/{each.stream}/documents/{each.document_id}?timestamp={each.timestamp:%FT%TZ}"
         operator.ok("PUT", path, each.payload)
     site.client.portal.call(site.service.stages.joins.report_warnings)

@@ -1,6 +1,7 @@
 """Reads the corpus of joins, `corpus/joins.yaml`, described in `corpus/README.md`, and the shared cases of joins."""
 
 import json
+import re
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any
@@ -136,6 +137,11 @@ def _refusal(entry: dict[str, str]) -> Refusal:
     return Refusal(Row("refused", entry["query"], entry.get("stream")), entry.get("kind"), *place)
 
 
+def _in_strict_order(query: str) -> str:
+    """The shared cases have the paper's FOLLOWED BY, whose partner is strictly later."""
+    return re.sub(r"(FOLLOWED BY\s*\{[^{}]*,)", r"\1 1 us TO", query)
+
+
 def shared() -> list[Case]:
     """The shared cases of joins, but for the one on the growth of state, which holds no documents."""
     if not SHARED.is_file():
@@ -144,7 +150,7 @@ def shared() -> list[Case]:
     for entry in json.loads(SHARED.read_text(encoding="utf-8")):
         if entry["kind"] != "joins" or "pieces" in entry["documents"][0]:
             continue
-        rows = tuple(Row(str(at), each["text"]) for at, each in enumerate(entry["subscriptions"], 1))
+        rows = tuple(Row(str(at), _in_strict_order(each["text"])) for at, each in enumerate(entry["subscriptions"], 1))
         pairs = entry["expected"]["pairs"]
         messages = [
             Message(each["id"], each["stream"], microseconds(each["time"]), each["xml"]) for each in entry["documents"]
