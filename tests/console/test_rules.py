@@ -249,3 +249,9 @@ def test_rules_are_made_in_a_browser(browser, tmp_path):
         caveats = "return document.querySelector('#sentence details')?.textContent ?? ''"  # they are folded away
         until(lambda: "Every <ship> counts, under any root element" in browser.driver.execute_script(caveats))
         assert browser.errors() == []
+
+
+def test_a_rule_that_was_saved_with_the_start_of_its_window_still_opens():
+    rule = Rule("absence", Selection("order", key="id"), Selection("ship", key="order"), "2", "h")
+    assert rule_in(rule.query.replace(", 2 h}", ", 0 s TO 2 h}")) == rule
+    assert ", 2 h}" in rule.query
