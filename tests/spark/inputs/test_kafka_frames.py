@@ -43,7 +43,7 @@ def test_match_each_batch_reads_the_table_of_messages(spark, tmp_path, caplog):
     records = records_of(spark, [case("mark", encode=lambda _: "<mark>Zürich</mark>".encode()), *cases])
     subscriptions = [
         Subscription("copy", "for $r in /r return $r", "xquery"),
-        Subscription("dated", "/mark->a FOLLOWED BY{a = b, 1 s} /r->b", "xscl"),
+        Subscription("dated", "/mark->a FOLLOWED BY{a = b, 1 s TO 1 s} /r->b", "xscl"),
     ]
     rows, pairs = [], []
     match = match_each_batch(

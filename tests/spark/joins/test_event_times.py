@@ -129,7 +129,7 @@ def test_a_single_run_on_kafka_warns_of_open_transactions(caplog, options, until
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
 def test_a_stream_says_once_that_its_time_zone_has_changed(spark, tmp_path, caplog, joins_on):
-    for number, time_zone in enumerate([None, "-05:00", "-05:00"]):
+    for number, time_zone in enumerate(["UTC", "-05:00", "-05:00"]):
         drop(tmp_path / "in", f"{number}.xml", f"<order at='2014-04-01T08:0{number}:00'><sku>K</sku></order>")
         joins = {**DECLARED, "time_zone": time_zone}
         with configured(spark, STATE_STORE):

@@ -11,6 +11,7 @@ from confluent_kafka import Producer
 pytest.importorskip("pyspark")
 from sardonyx import JoinSettings, Limits, spark
 from sardonyx.joins.progress import InputProgress
+from sardonyx.spark.joins.timing import SetTime
 from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.state_advice import StateAdvice
 from tests.support.simulator.runners.cluster import running_with
@@ -91,7 +92,7 @@ def test_such_a_stream_makes_progress_although_it_never_catches_up():
     for batch in range(5):
         source.batch_offsets.return_value = {("t", 0): batch}, {("t", 0): batch + 2}
         found.append(backlog._progress_without_partitions(source))
-        backlog.note(Mock(), Mock(), (), {None: (100 + batch, None)})
+        backlog.note(Mock(), Mock(), (), {1: SetTime(100 + batch, None, 0)})
     assert found == [None, None, None, 100, 101]
 
 

@@ -98,7 +98,7 @@ def match_each_batch(
 
     Joined rows have the columns `kind`, `due` and `uncertainty`. For a sink that cannot take them, `with_kind=False`
     drops the first two, and `with_uncertainty=False` the third; notifications that may be false are then logged.
-    A checkpoint keeps its last choice, and one of release 0.7.0 or earlier keeps the columns that it had by default.
+    Where you give neither value, an existing checkpoint keeps the columns that its stream has had.
 
     A stream of files or of a table has no time of arrival, so its joins need `timestamp` or `JoinSettings.timestamps`.
     Without these, the first batch of a run raises `SettingsError`. In other streams, such as Kafka's, a document
