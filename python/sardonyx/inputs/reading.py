@@ -73,6 +73,7 @@ def read_documents(
         is_one_file = name is not None or not _is_folder_or_pattern(os.path.expanduser(source))
     else:
         is_one_file = isinstance(source, bytes | bytearray | memoryview) or hasattr(source, "read")
+    documents: Iterator[Document | DeadLetter]
     if is_one_file:
         if name is None:
             path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)

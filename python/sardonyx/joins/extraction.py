@@ -42,12 +42,20 @@ class Extractor:
         """The settings as the core's buckets take them."""
         self._logs = logs
 
-    def witnesses(self, index: _core.Index, *columns: Any, time_forms: pa.Array | None = None) -> Extracted:
+    def witnesses(
+        self,
+        index: _core.Index,
+        payloads: pa.Array,
+        ids: pa.Array,
+        timestamps_us: pa.Array,
+        streams: pa.Array | None,
+        time_forms: pa.Array | None = None,
+    ) -> Extracted:
         """The witnesses of documents, for `JoinEngine.join_witnesses`; the arguments are those of `Arrived`.
 
         A possible partner whose time is unreadable has an error and a row, which only marks absences.
         """
-        answer = self.compiled.witnesses(index, *columns, time_forms=time_forms)
+        answer = self.compiled.witnesses(index, payloads, ids, timestamps_us, streams, time_forms=time_forms)
         if self._logs and answer["warnings"]:
             WarningLog().add(Counter(JoinWarning(*warning) for warning in answer["warnings"]))
         return Extracted(answer["witnesses"], answer["errors"])
