@@ -74,6 +74,19 @@ def test_an_order_that_depends_on_a_missing_zone_or_date_is_unknown(condition, q
     assert "only one of them states" in report.dead_letters[0].message
 
 
+@pytest.mark.parametrize("count", [1, 120])
+@pytest.mark.parametrize(
+    "condition", ["p < q", "s/v < s/w", "o/v < o/w and p != q", "o/v < o/w or p = q", "number(s/v < s/w) < 1"]
+)
+def test_a_busy_key_marks_each_unknown_order(condition, count):
+    broker = joining({"j": ABSENCE.format(condition)})
+    times = [f"2026-05-04T09:00:00.{number:03}" for number in range(count)]
+    documents = [event("order", second, time, f"<w>{time}Z</w>") for second, time in enumerate(times)]
+    documents += [event("ship", second, f"{time}Z", f"<w>{time}</w>") for second, time in enumerate(times, count)]
+    broker.publish_many(documents)
+    assert [absence.uncertainty for absence in broker.advance(END)] == ["unreadable_value"] * count
+
+
 def test_no_zone_changes_the_order_of_times_that_are_a_day_apart():
     broker = joining({"j": PAIR.format("p < q")})
     assert len(broker.publish_many([event("order", 0, "2026-05-04T09:00"), event("ship", 1, "2026-05-05T09:00Z")])) == 1

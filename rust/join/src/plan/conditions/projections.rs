@@ -10,6 +10,7 @@
 use super::Form;
 use super::comparisons::hash_of;
 use super::estimates::estimated_operands;
+use super::expression::Evaluation;
 use super::intervals::{Interval, bit};
 use super::pruning::{EVALUATION_COST_LIMIT, InputSummaries, MAX_LISTED_VALUES};
 use super::text_ranges::TextRange;
@@ -190,7 +191,7 @@ impl Projection {
             *remaining = remaining.checked_sub(1 + values[*input].len() as u64 / 8)?;
             return summarise(&items, false);
         }
-        let mut evaluation = form.expression.start_evaluation(values, remaining).filter(|run| run.error.is_none())?;
+        let mut evaluation = form.expression.start_evaluation(values, remaining).filter(Evaluation::is_decided)?;
         // A comparison may succeed with an item of a sequence whose later items fail.
         let is_single = !query.facts(self.root).kind().is_sequence()
             || matches!(query.expr(self.root), Expr::Cast(..) | Expr::Calculate(..) | Expr::Minus(_))

@@ -262,7 +262,27 @@ pub(super) struct Evaluation<'r> {
 }
 
 impl<'r> Evaluation<'r> {
+    /// Whether every existential comparison is true or false.
+    pub(super) fn is_decided(&self) -> bool {
+        self.unknown.is_empty()
+    }
+
+    /// If the value depends on an unknown existential comparison, it is NaN, and `error` says why.
     fn value(&mut self, expr: ExprId) -> Option<Value> {
+        let Some((slot, error)) = self.unknown.pop() else { return self.known_value(expr) };
+        self.constants[slot as usize] = ConstantRef::Number(1.0);
+        let if_true = self.value(expr)?;
+        self.constants[slot as usize] = ConstantRef::Number(0.0);
+        let if_false = self.value(expr)?;
+        let is_known = if_true.to_text() == if_false.to_text();
+        if !is_known {
+            self.error.get_or_insert_with(|| error.clone());
+        }
+        self.unknown.push((slot, error));
+        Some(if is_known { if_true } else { Value::Number(f64::NAN) })
+    }
+
+    fn known_value(&mut self, expr: ExprId) -> Option<Value> {
         self.evaluator.allow(*self.remaining);
         let value = self.evaluator.evaluate_expr(self.query, expr, &self.constants, NodeRef::ROOT, 1, 1);
         self.pay_for(value.ok())
@@ -289,21 +309,7 @@ impl<'r> Evaluation<'r> {
         self.evaluator.bind(slot, value);
     }
 
-    /// If the result depends on an unknown existential comparison, it is false, and `error` says why.
     pub(super) fn truth(&mut self, expr: ExprId) -> Option<bool> {
-        let Some((slot, error)) = self.unknown.pop() else { return self.known_truth(expr) };
-        self.constants[slot as usize] = ConstantRef::Number(1.0);
-        let if_true = self.truth(expr)?;
-        self.constants[slot as usize] = ConstantRef::Number(0.0);
-        let if_false = self.truth(expr)?;
-        if if_true != if_false {
-            self.error.get_or_insert_with(|| error.clone());
-        }
-        self.unknown.push((slot, error));
-        Some(if_true && if_false)
-    }
-
-    fn known_truth(&mut self, expr: ExprId) -> Option<bool> {
         Some(match self.value(expr)? {
             Value::Boolean(holds) => holds,
             Value::Number(number) => number != 0.0 && !number.is_nan(),
