@@ -140,6 +140,30 @@ def test_a_changed_join_beside_an_earlier_state_starts_empty():
         assert absences(Broker.load("a.sdx")) == 0
 
 
+def test_the_state_of_another_index_makes_no_document_late():
+    waiting().save("a.sdx")
+    Broker.open([("other", ABSENCE.replace("1 h", "2 h"), "xscl")], timestamp="/*/@at").save("b.sdx")
+    shutil.copy("b.sdx", "a.sdx")
+    with pytest.warns(UserWarning, match="are not registered.*'unshipped'"):
+        broker = Broker.load("a.sdx")
+    assert not broker.publish(ORDER.replace("2026", "2025")).dead_letters
+    assert absences(broker) == 1
+
+
+def test_a_new_index_does_not_inherit_the_state_of_a_deleted_one():
+    waiting().save("a.sdx")
+    joining().save("b.sdx")
+    Path("a.sdx").unlink()
+    assert CliRunner().invoke(main, ["index", "build", "-s", "b.sdx", "-o", "a.sdx"]).exit_code == 0
+    assert absences(Broker.load("a.sdx")) == 0
+
+
+def test_the_state_goes_with_the_last_join():
+    waiting().save("a.sdx")
+    assert CliRunner().invoke(main, ["index", "remove", "a.sdx", "unshipped"]).exit_code == 0
+    assert not STATE.exists()
+
+
 def test_a_damaged_state_is_refused_with_the_remedy():
     waiting().save("a.sdx")
     STATE.write_bytes(STATE.read_bytes()[:-9])

@@ -12,7 +12,7 @@ from sardonyx.joins.engine import JoinEngine
 from sardonyx.settings import JoinSettings
 from sardonyx.subscriptions.cautions import caution
 
-__all__ = ["changed_joins", "dropped_state_warnings", "join_ids", "meanings", "restart_warnings"]
+__all__ = ["changed_joins", "dropped_state_warnings", "join_ids", "meanings", "restart_warnings", "saved_join_count"]
 
 _RESTARTED = (
     "it replaces a join of the same id and starts with an empty state, so the documents published before no longer join"
@@ -42,6 +42,12 @@ def changed_joins(before: _core.Index, after: _core.Index) -> list[str]:
     """The joins that both indexes have, but with different meanings."""
     former, later = (JoinEngine(index, JoinSettings().for_core(), cost_limit=1) for index in (before, after))
     return later.restore(former.save())[0]
+
+
+def saved_join_count(engine: JoinEngine, saved: bytes) -> int:
+    """The number of joins in a state that the engine can read."""
+    _, missing = engine.new_engine().restore(saved, checks_time_zones=False)
+    return len(missing)
 
 
 def dropped_state_warnings(changed: Collection[str], missing: Collection[str]) -> list[str]:
