@@ -24,6 +24,7 @@ from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.batches import BatchTables, DerivedMatches
 from sardonyx.joins.broker_clock import BrokerClock
 from sardonyx.joins.declared_times import ALL_STREAMS
+from sardonyx.joins.due import advance_each
 from sardonyx.joins.engine import JoinEngine, Matching
 from sardonyx.joins.file_times import FileTimes
 from sardonyx.joins.iterator_holds import IteratorHold, IteratorHolds
@@ -302,7 +303,8 @@ class Batches:
                     publish(given[start : start + length], None)
                 return found.report(len(given))
             hold = IteratorHold(self.holds, self._settings) if together is None else None
-            return found.report(self._publish_iterator(items, publish, hold))
+            fire_held = partial(self._fire_held, found, threads, shares)
+            return found.report(self._publish_iterator(items, publish, hold, fire_held))
         except BaseException as error:
             report = found.report(0)
             if self._engine.has_joined and (report.notifications or report.dead_letters):
@@ -315,6 +317,7 @@ class Batches:
         items: Iterator[Document | DeadLetter],
         publish: Callable[[list[Document | DeadLetter], IteratorHold | None, bool], None],
         hold: IteratorHold | None,
+        fire_held: Callable[[], None],
     ) -> int:
         """Returns the number of items."""
         most_bytes = min(_PART_BYTES, self._settings.joins.state_bytes // 16)
@@ -329,8 +332,7 @@ class Batches:
                         publish(part, hold, False)
                     raise
                 if item is None:
-                    publish(part, hold, True)
-                    return count
+                    break
                 if size > most_bytes or len(part) >= _PUBLISH_DOCUMENTS:
                     publish(part, hold, False)
                     part = []
@@ -338,9 +340,29 @@ class Batches:
                 part.append(item)
                 count += 1
                 size += _STATE_BYTES_PER_DOCUMENT + (len(item.payload or b"") if isinstance(item, Document) else 0)
+            if hold is None or not hold.has_begun:
+                publish(part, hold, True)
+                return count
+            hold.release()
+            joined = self._engine.stats()["join_documents"]
+            publish(part, hold, True)
+            if self._engine.stats()["join_documents"] == joined:
+                fire_held()
+            return count
         finally:
             if hold is not None:
                 hold.release()
+
+    def _fire_held(self, found: _Report, threads: int | None, shares: int) -> None:
+        """Fire the deadlines that a hold has delayed, if no document has followed its end to move the watermarks."""
+        now_us = to_microseconds(datetime.now(UTC))
+        times_us = {
+            each.stream_set_id: each.clock_us - each.lateness_us
+            for each in self._engine.stream_sets()
+            if each.clock_us is not None
+        }
+        for output in advance_each(self._engine, times_us, now_us):
+            found.add_joined(output.objects(now_us), self._match_derived(output, now_us, threads, shares))
 
     def _publish_part(
         self,
@@ -365,9 +387,7 @@ class Batches:
             if chunk:
                 found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
             return
-        if hold is not None and is_last:
-            hold.release()
-        elif hold is not None:
+        if hold is not None and not is_last:
             hold.hold(chunk)
         arrived = self._clock.checked(self._reception.receive(chunk, now))
         output = self._join(arrived, together, threads, shares, routes)

@@ -8,7 +8,7 @@ from random import Random
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, document_batches
+from sardonyx import Broker, BrokerSettings, DeadLetter, Document, document_batches
 from sardonyx.joins import iterator_holds
 
 NINE = datetime(2026, 5, 4, 9, tzinfo=UTC)
@@ -102,8 +102,22 @@ def test_disorder_lets_the_hold_use_the_state(monkeypatch):
     assert outcome(joining().publish_many(iter(ORDERS["shuffled"](events(500))))) == expected(500)
 
 
-def test_absences_are_marked_if_their_replies_come_after_the_hold_has_yielded(monkeypatch):
+def test_requests_may_come_before_all_replies(monkeypatch):
     monkeypatch.setattr(iterator_holds, "_SORTED_BYTES", 20_000)
+    orders_first = sorted(events(500), key=lambda each: each.document_id[0])
+    assert outcome(joining().publish_many(iter(orders_first))) == expected(500)
+
+
+@pytest.mark.parametrize("last", [DeadLetter("source", "unreadable", "z.xml"), Document("z.xml", "<order")])
+def test_held_deadlines_fire_although_the_last_part_joins_nothing(last):
+    documents = [*list(events(100))[:180], last]
+    whole = outcome(joining().publish_many(documents))
+    assert whole["absence", None] == 9
+    assert outcome(joining().publish_many(iter(documents))) == whole
+
+
+def test_absences_are_marked_if_their_replies_come_after_the_hold_has_yielded(monkeypatch):
+    monkeypatch.setattr(iterator_holds, "_UNPAIRED_BYTES", 20_000)
     orders_first = sorted(events(500), key=lambda each: each.document_id[0])
     report = joining().publish_many(iter(orders_first))
     false_alarms = [each for each in report if each.kind == "absence" and not each.document_id.endswith("0")]
