@@ -19,6 +19,10 @@ def test_the_service_continues(kind, tmp_path, request, caplog):
     url = empty_database(request.getfixturevalue("server")) if kind == "postgresql" else None
     found = backlogs.resume(tmp_path, url)
     assert found["published again"] == found["notifications after the same input"] == []
+    doubtful = found["notifications of the doubtful queries"]
+    (pair_of_dates,) = (row for row in doubtful if row[0] == "dates in WHERE")  # that release did not order dates
+    assert pair_of_dates[1:3] == ["texts", "d16"]
+    doubtful.remove(pair_of_dates)
     assert found == json.loads((FIXTURE / f"{kind}.json").read_text())
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
     if url:

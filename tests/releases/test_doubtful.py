@@ -16,12 +16,19 @@ RECORDED = json.loads((FIXTURE / "expected.json").read_text())["answers"]
 pytestmark = pytest.mark.parametrize("load", [Broker.load, recompiled])
 
 
+def assert_recorded_answers(broker):
+    """That release did not order dates, so it missed one pair."""
+    found = answers(broker, DOCUMENTS)
+    assert [row[3] for row in found if row[0] == "dates in WHERE"] == [["d15", "d16"]]
+    assert [row for row in found if row[0] != "dates in WHERE"] == RECORDED
+
+
 def test_all_queries_load_with_their_answers(load):
     broker = load(FIXTURE / "index.sdx")
     assert sorted(broker) == sorted(each.subscription_id for each in SUBSCRIPTIONS)
-    assert answers(broker, DOCUMENTS) == RECORDED
+    assert_recorded_answers(broker)
 
 
 def test_they_keep_their_answers_when_saved_again(load, tmp_path):
     load(FIXTURE / "index.sdx").save(tmp_path / "index.sdx")
-    assert answers(load(tmp_path / "index.sdx"), DOCUMENTS) == RECORDED
+    assert_recorded_answers(load(tmp_path / "index.sdx"))
