@@ -32,6 +32,8 @@ def _add_stream_clocks() -> None:
 def _mark_stamps() -> None:
     """Up to release 0.7.0, the store knew only for the last document of each stream whether it was stamped."""
     op.add_column("document", sa.Column("is_stamped", sa.Boolean))
+    if op.get_bind().dialect.name == "postgresql":
+        op.execute("SET LOCAL statement_timeout = 0")  # the update takes as long as the store is large
     op.execute(
         "UPDATE document SET is_stamped = true WHERE timestamp IS NOT NULL "
         "AND stream IN (SELECT stream FROM sardonyx_dated_stream WHERE NOT is_dated)"
