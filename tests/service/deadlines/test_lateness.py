@@ -132,3 +132,33 @@ def test_more_lateness_repeats_no_alarm_and_loses_none(rig, tenant, end, is_upgr
     rig.start()
     rig.idle(121 + GRACE)
     assert (rig.absent(), kinds(rig)) == (["o1", "o2", "o3"], [])
+
+
+@pytest.mark.parametrize("end", [Rig.crash, rebuild])
+def test_an_upgrade_keeps_the_deadlines_of_undated_documents_that_were_waiting_for_lateness(past, end):
+    past.start(broker={"joins": {"lateness": "5 min"}}, publisher_retry_seconds=0)
+    past.subscribe()
+    for seconds in (0, 100):
+        past.publish(replace(order(seconds), timestamp=past.clock.now() + timedelta(seconds=seconds)))
+    end(past)
+    sql(past.folder / "data" / "sardonyx.db", "UPDATE sardonyx_dated_stream SET is_dated = false", *BACK_TO_0031)
+    past.start()
+    assert pending(past) == ["o0", "o100"]
+    past.idle(400)
+    assert past.absent() == ["o0", "o100"]
+
+
+@pytest.mark.parametrize("end", [Rig.crash, rebuild])
+def test_an_upgrade_repeats_no_alarm_that_an_undated_document_has_fired_in_a_join_without_streams(rig, end):
+    rig.start(broker={"joins": {"lateness": 0}}, publisher_retry_seconds=0)
+    rig.subscribe(UNSHIPPED.replace("shop/", "/").replace("depot/", "/"))
+    now = rig.clock.now()
+    rig.publish(replace(order(1), timestamp=now - timedelta(minutes=10)))
+    rig.publish(replace(order(2), stream="web", timestamp=now))
+    end(rig)
+    undate = "UPDATE sardonyx_dated_stream SET is_dated = false WHERE stream = 'web'"
+    sql(rig.folder / "data" / "sardonyx.db", undate, *BACK_TO_0031)
+    rig.start(broker={})
+    assert (rig.absent(), pending(rig)) == (["o1"], ["o2"])
+    rig.idle(121 + GRACE)
+    assert rig.absent() == ["o1", "o2"]

@@ -34,11 +34,11 @@ class Period(NamedTuple):
 
     @property
     def knows_dated_streams(self) -> bool:
-        """Whether the streams beyond `dated` may count as undated in a snapshot that does not say so itself.
+        """Whether the streams beyond `dated` may count as undated in a snapshot or log that does not say so itself.
 
-        With a single watermark, the store kept no list of dated streams. But without lateness, the kinds were alike.
+        With lateness they must not, because a replay would silently fire deadlines that were still open.
         """
-        return self.fired == "readers" or (self.fired == "all" and not self.lateness_us)
+        return self.fired != "followers" and not self.lateness_us
 
 
 def load(store: Store, settings: JoinSettings) -> list[Period]:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from itertools import pairwise, starmap
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.output import JoinOutput
+from sardonyx.joins.rebuilt import combined
 from sardonyx.joins.reception import Arrived
 from sardonyx.store.joins.join_periods import Period
 
@@ -22,10 +24,26 @@ def join_as_logged(engine: JoinEngine, arrived: Arrived, period: Period, threads
         engine.keep_utc()
     if period.fired == "followers":
         return engine.join(arrived, threads=threads)
-    if period.fired == "all" and period.knows_dated_streams and arrived.streams is not None:
+    if not period.knows_dated_streams:
+        arrived = arrived._replace(undated=False)  # undated documents have waited for the lateness too
+    elif period.fired == "all" and arrived.streams is not None:
         # The store has not marked the stamps of that period.
         is_dated = pc.is_in(arrived.streams, pa.array(list(period.dated), pa.string()))
         arrived = arrived._replace(undated=pc.invert(is_dated))
+    return combined([_join_and_fire(engine, run, period, threads) for run in _runs(arrived, engine)])
+
+
+def _runs(arrived: Arrived, engine: JoinEngine) -> Iterator[Arrived]:
+    """Split documents into dated and undated runs, if a join may find a dated stream before an undated document."""
+    if isinstance(arrived.undated, bool) or not any(None in each.streams for each in engine.stream_sets()):
+        yield arrived
+        return
+    ends = pc.run_end_encode(arrived.undated).run_ends.to_pylist()
+    yield from starmap(arrived.slice, pairwise([0, *ends]))
+
+
+def _join_and_fire(engine: JoinEngine, arrived: Arrived, period: Period, threads: int) -> JoinOutput:
+    """Join documents, and fire the deadlines that these have fired in joins whose time they no longer move."""
     before_us = engine.clock_us
     output = engine.join(_dated_beside(arrived, period.dated, engine), threads=threads)
     if (clock_us := engine.clock_us) is not None and clock_us != before_us:
@@ -39,7 +57,11 @@ def join_as_logged(engine: JoinEngine, arrived: Arrived, period: Period, threads
 
 def _dated_beside(arrived: Arrived, dated: Collection[str], engine: JoinEngine) -> Arrived:
     """Let undated documents count as dated in the streams that a join reads together with a `dated` stream."""
-    if arrived.undated is False or arrived.streams is None:
+    if arrived.undated is False:
+        return arrived
+    if any((stream or "") in dated for each in engine.stream_sets() for stream in each.found_streams):
+        return arrived._replace(undated=False)  # such a join may find its paths in any further stream
+    if arrived.streams is None:
         return arrived
     mixed = (each.streams for each in engine.stream_sets() if any(stream in dated for stream in each.streams))
     is_mixed = pc.is_in(arrived.streams, pa.array([stream for streams in mixed for stream in streams], pa.string()))
