@@ -194,6 +194,33 @@ def test_a_reply_with_only_the_date_of_its_request_is_never_lost_silently(publis
     assert letter.kind == "late_document" or (letter.kind, letter.subscription_id) == ("timestamp", "join")
 
 
+@pytest.mark.parametrize("publish", [publish_each, publish_all])
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize("operator", ["FOLLOWED", "PRECEDED"])
+@pytest.mark.parametrize(
+    ("zone", "reply_time", "mark"),
+    [
+        ("Z", "2026-05-04", "unread_input"),
+        ("Z", "2026-05-04T00:00:00", "unread_input"),
+        ("", "2026-05-04T00:00:00", None),
+    ],
+)
+def test_a_midnight_is_a_date_only_beside_times_with_a_zone(publish, step, operator, zone, reply_time, mark):
+    broker = joining(UNANSWERED.replace("FOLLOWED", operator))
+    broker.publish(event("sent", f"2026-05-03T09:00:00{zone}", 2))
+    documents = [event("sent", f"2026-05-04T14:00:00{zone}"), event("ack", reply_time)]
+    assert marks(broker, publish(broker, documents[::step])[0])["1"] == mark
+
+
+def test_a_given_midnight_in_a_zone_is_a_time_like_the_others():
+    broker = joining(ANSWERED, timestamp=None, time_zone="Europe/Berlin")
+    documents = [
+        Document("a", "<sent id='1'/>", None, PAST.replace(hour=0)),
+        Document("b", "<ack id='1'/>", None, PAST),
+    ]
+    assert publish_each(broker, documents) == ([], [])
+
+
 def test_a_saved_state_remembers_the_dates_of_the_day(tmp_path):
     before = joining(ANSWERED)
     publish_each(before, [SAME_DAY[2], SAME_DAY[0]])

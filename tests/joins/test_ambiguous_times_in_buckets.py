@@ -41,12 +41,21 @@ def refused(rows):
 
 
 @pytest.mark.parametrize("as_table", [False, True])
-@pytest.mark.parametrize("time", ["soon", "260504", "2126-05-04T14:10:00Z", "2026-05-04T23:10:00", "2026-05-04"])
+@pytest.mark.parametrize(
+    "time", ["soon", "260504", "2126-05-04T14:10:00Z", "2026-05-04T23:10:00", "2026-05-04", "2026-05-04T00:00:00"]
+)
 def test_a_reply_with_an_unusable_time_marks_the_absence(tmp_path, as_table, time):
     requests = [event("sent", "2026-05-04T14:00:00Z", key) for key in (1, 2)]
     rows = rows_of(tmp_path, UNANSWERED, [requests, [event("ack", time)]], as_table=as_table)
     assert marks(rows) == {"sent 1": "unread_input", "sent 2": None}
     assert len(refused(rows)) == 1
+
+
+@pytest.mark.parametrize("time", ["soon", "260504", "2126-05-04T14:10:00Z"])
+def test_a_refused_reply_in_the_first_batch_marks_a_later_request(tmp_path, time):
+    requests = [event("sent", "2026-05-04T14:00:00Z", key) for key in (1, 2)]
+    rows = rows_of(tmp_path, UNANSWERED, [[event("ack", time)], requests])
+    assert marks(rows) == {"sent 1": "unread_input", "sent 2": None}
 
 
 def test_all_buckets_remember_that_the_times_are_local(tmp_path):

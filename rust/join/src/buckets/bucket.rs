@@ -551,7 +551,7 @@ impl Bucket {
         let mut next: Map<StreamSetId, i64> = Map::default();
         if is_table {
             summary.open_deadlines = engine.state.timers.count() as u64;
-        } else if summary.clock.is_some() {
+        } else if summary.clock.is_some() || !engine.state.possible_losses.is_empty() {
             let mut builder = SegmentWriter::default();
             if let Some(fired) = &mut summary.fired {
                 next = shard.flush_alarms(&engine, &mut builder);

@@ -57,13 +57,14 @@ impl EventTime {
     pub(crate) fn given(time: i64, form: TimeForm, zone: Option<&TimeZone>) -> EventTime {
         match form {
             TimeForm::Local | TimeForm::Date if MOMENTS.contains(&time) => {
-                // A program has no other way to give a date than as its midnight.
+                // A program gives a date as its midnight, which the clocks of some zones skip.
                 let local = EventTime::local(time, time % DAY_US == 0, zone);
                 let is_plain_midnight = form == TimeForm::Local && local.form == TimeForm::Date;
+                let midnight = if zone.is_some() { TimeForm::Instant } else { TimeForm::Midnight };
                 let quoted = |fault| format!("the timestamp {} {fault}", format_local(time));
                 EventTime {
                     time: local.time,
-                    form: if is_plain_midnight { TimeForm::Midnight } else { local.form },
+                    form: if is_plain_midnight { midnight } else { local.form },
                     fault: local.fault.map(quoted),
                 }
             }

@@ -29,7 +29,7 @@ pub enum TimeForm {
     Unreadable = 4,
     /// The arrival of a document for which the timestamp path of another stream was probably meant.
     Misdirected = 5,
-    /// A local midnight, which is how many programs write a date.
+    /// A midnight without any zone, which is how many programs write a date. It counts as one beside instants.
     Midnight = 6,
     /// A [`TimeForm::Count`] that may as well be a date.
     DateLike = 7,
@@ -76,6 +76,10 @@ impl TimeForm {
         matches!(self, TimeForm::Unreadable | TimeForm::Unplaced | TimeForm::Ahead)
     }
 
+    pub(crate) fn may_be_date(self) -> bool {
+        matches!(self, TimeForm::Date | TimeForm::Midnight)
+    }
+
     pub(crate) fn has_time_of_day(self) -> bool {
         matches!(self, TimeForm::Instant | TimeForm::Local | TimeForm::RecentLocal)
     }
@@ -107,6 +111,7 @@ const HAS_DATES: u8 = 2;
 const HAS_TIMES_OF_DAY: u8 = 4;
 /// The set has documents whose forms were not recorded. It refuses no form, so that it continues as it began.
 const KEEPS_UTC: u8 = 8;
+const HAS_MIDNIGHTS: u8 = 16;
 
 impl Default for SetForms {
     fn default() -> SetForms {
@@ -169,17 +174,28 @@ impl SeenForms {
         self.flags & flag != 0 && self.any(sets, |forms| forms.flags & flag != 0)
     }
 
-    pub(crate) fn has_times_of_day(&self, sets: &[StreamSetId]) -> bool {
+    fn has_times_of_day(&self, sets: &[StreamSetId]) -> bool {
         self.has_flag(sets, HAS_TIMES_OF_DAY)
     }
 
     pub(crate) fn has_only_dates(&self, set: StreamSetId) -> bool {
-        self.has_flag(&[set], HAS_DATES) && !self.has_times_of_day(&[set])
+        self.has_flag(&[set], HAS_DATES | HAS_MIDNIGHTS) && !self.has_times_of_day(&[set])
+    }
+
+    /// Whether a time of this form may be a date that has a time of day beside it in some stream sets, or the reverse.
+    /// Among local times, a midnight is a time like the others.
+    pub(crate) fn meets_other_precision(&self, sets: &[StreamSetId], form: TimeForm) -> bool {
+        let has_instants = || self.any(sets, |forms| forms.latest_instant != NEVER) && !self.has_flag(sets, KEEPS_UTC);
+        match form {
+            TimeForm::Date => self.has_times_of_day(sets),
+            TimeForm::Midnight => has_instants(),
+            _ => self.has_flag(sets, HAS_DATES) || (self.has_flag(sets, HAS_MIDNIGHTS) && has_instants()),
+        }
     }
 
     /// Whether any stream set has had dates, and any has had times of day.
     pub(crate) fn is_mixed(&self) -> bool {
-        self.flags & HAS_DATES != 0 && self.flags & HAS_TIMES_OF_DAY != 0
+        self.flags & (HAS_DATES | HAS_MIDNIGHTS) != 0 && self.flags & HAS_TIMES_OF_DAY != 0
     }
 
     /// Forgets the local times if the zones have changed, since the user has then said what such times mean.
@@ -205,6 +221,7 @@ impl SeenForms {
             }
             TimeForm::Count => self.add_flags(sets, HAS_COUNTS),
             TimeForm::Date => self.add_flags(sets, HAS_DATES),
+            TimeForm::Midnight => self.add_flags(sets, HAS_MIDNIGHTS),
             TimeForm::Unrecorded => sets.iter().for_each(|set| self.keep_utc(*set)),
             _ => {}
         }

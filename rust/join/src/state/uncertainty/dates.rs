@@ -20,7 +20,6 @@ use crate::state::admission::ArrivedDocument;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::screening::sets_reading;
 use crate::state::tuples::values::value_key;
-use crate::time::forms::TimeForm;
 use crate::time::timestamp_paths::DAY_US;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,7 +77,7 @@ impl State {
         arrived: &ArrivedDocument<'_>,
         number: u32,
     ) -> Vec<Failure> {
-        if arrived.form == TimeForm::Date {
+        if arrived.form.may_be_date() {
             self.record_date(population, arrived);
         } else if self.dates.is_empty() || !arrived.form.has_time_of_day() {
             return Vec::new();
@@ -111,13 +110,11 @@ impl State {
         arrived: &ArrivedDocument<'_>,
         number: u32,
     ) -> Vec<Failure> {
-        let is_date = arrived.form == TimeForm::Date;
-        if is_date {
-            let sets = sets_reading(population, arrived.witnesses.iter().map(|witness| witness.source));
-            if !self.watermarks.forms.has_times_of_day(&sets) {
-                return Vec::new();
-            }
+        let sets = sets_reading(population, arrived.witnesses.iter().map(|witness| witness.source));
+        if !self.watermarks.forms.meets_other_precision(&sets, arrived.form) {
+            return Vec::new();
         }
+        let is_date = arrived.form.may_be_date();
         if arrived.lateness.is_some() {
             // The document is a dead letter already, and a bucket has not loaded its partners.
             if is_date {
