@@ -19,6 +19,7 @@ __all__ = [
     "forms_of",
     "in_zone",
     "is_local",
+    "local_text",
     "localized",
     "parse_given_time",
     "with_form",
@@ -116,6 +117,11 @@ def as_text(moment: datetime) -> str:
     if form_of(moment) is TimeForm.DATE:
         return moment.date().isoformat()
     return (moment.replace(tzinfo=None) if is_local(moment) else moment).isoformat()
+
+
+def local_text(moment: datetime | None) -> str | None:
+    """`as_text` for a timestamp without a zone, whose form a column of instants would lose; otherwise None."""
+    return as_text(moment) if moment is not None and is_local(moment) else None
 
 
 def forms_of(moments: Sequence[datetime | None]) -> pa.Array | None:

@@ -10,7 +10,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 
-from sardonyx import Document, Subscription
+from sardonyx import Document, JoinSettings, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.spark import match_each_batch, publish_each_batch
@@ -61,6 +61,23 @@ def test_match_each_batch_reads_the_table_of_messages(spark, tmp_path, caplog):
     assert list(rows[0].asDict()) == [*records.columns, "document_id", "stream", "matches"]
     assert rows[0].document_id == "shop-0-0"
     assert "dated by Kafka's timestamp, because its header timestamp is 'soon'" in caplog.text
+
+
+@pytest.mark.parametrize("time_zone", [None, "Europe/Berlin"])
+def test_a_local_time_in_a_header_gets_the_zone_or_is_refused(spark, tmp_path, time_zone):
+    local = case("local", headers={"timestamp": "2026-05-04T10:00:00"}, encode=lambda _: b"<r>1</r>")
+    records = records_of(spark, [case("mark", encode=lambda _: b"<mark>1</mark>"), local])
+    subscriptions = [Subscription("dated", "/mark->a FOLLOWED BY{a = b, 1 s} /r->b", "xscl")]
+    rows = []
+    options = {
+        "joins": JoinSettings(time_zone=time_zone),
+        "write_joined": lambda joined, _: rows.extend(joined.collect()),
+    }
+    match = match_each_batch(lambda: (1, subscriptions), tmp_path, lambda *_: None, **options)
+    match(records, 0)
+    (row,) = rows
+    assert row.document_id == "shop-0-1"
+    assert row.error is None if time_zone else "Set time_zone" in row.error.message
 
 
 def test_publish_each_batch_reads_the_table_of_messages(spark, store_database, tmp_path):

@@ -56,6 +56,16 @@ def test_local_times_pair_in_their_zone_or_are_refused(spark: SparkSession, join
     assert (row.document_id, row.error and row.error.kind) == (("off", None) if time_zone else ("on", "timestamp"))
 
 
+def test_a_reply_from_the_future_marks_the_absence_of_an_earlier_chunk(spark: SparkSession, monkeypatch) -> None:
+    monkeypatch.setattr("sardonyx.spark.joins.batch.CHUNK_DOCUMENTS", 2)
+    rows = [(f"on{key}", f"<on k='{key}'/>", f"2026-05-04T1{key}:00:00Z") for key in "123"]
+    rows.append(("off1", "<off k='1'/>", "2126-05-04T11:01:00Z"))
+    frame = spark.createDataFrame(rows, "id string, xml string, at string").coalesce(1)
+    columns = {"payload": "xml", "document_id": "id", "timestamp": "at"}
+    found = join(frame, [Subscription("j", UNANSWERED, "xscl")], **columns, joins_on="driver").collect()
+    assert {row.document_id: row.uncertainty for row in found if not row.error} == {"on1": "unread_input", "on2": None}
+
+
 def test_a_table_without_a_time_is_refused(spark: SparkSession) -> None:
     frame = spark.sql("SELECT 'on' AS id, '<on k=\"1\"/>' AS xml")
     for timestamp in (None, lit(None)):

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.given_times import TimeForm, form_of
@@ -106,23 +107,24 @@ def _with_times(documents: pa.RecordBatch) -> pa.RecordBatch:
     if "undated" not in names or documents.column("undated").null_count == documents.num_rows:
         return documents
     name = names[names.index("undated") - 1]
-    times = documents.column(name).to_pylist()
-    faults: list[str | None] = [None] * len(times)
-    forms = [TimeForm.INSTANT] * len(times)
-    for row, text in enumerate(documents.column("undated").cast(pa.large_binary()).to_pylist()):
-        if text is not None:
-            try:
-                moment = read_time(text)
-            except ValueError as error:
-                faults[row] = f"in the {name} column, {error}"
-                times[row] = 0
-                forms[row] = TimeForm.UNREADABLE
-            else:
-                times[row] = to_microseconds(moment)
-                forms[row] = form_of(moment)
-    dated = documents.set_column(names.index(name), name, pa.array(times, pa.int64()))
-    dated = dated.set_column(names.index("undated"), "undated", pa.array(faults, pa.string()))
-    return dated.append_column("time_form", pa.array(forms, pa.uint8()))
+    texts = documents.column("undated").cast(pa.large_binary()).dictionary_encode()  # a column of dates has few values
+    readings = zip(*(_reading(text, name) for text in texts.dictionary.to_pylist()), strict=True)
+    times, forms, faults = (
+        pa.array(values, kind).take(texts.indices)
+        for values, kind in zip(readings, (pa.int64(), pa.uint8(), pa.string()), strict=True)
+    )
+    dated = documents.set_column(names.index(name), name, pc.coalesce(times, documents.column(name).cast(pa.int64())))
+    dated = dated.set_column(names.index("undated"), "undated", faults)
+    return dated.append_column("time_form", forms.fill_null(TimeForm.INSTANT))
+
+
+def _reading(text: bytes, column_name: str) -> tuple[int, TimeForm, str | None]:
+    """The microseconds and the form of a time, and why it is unreadable."""
+    try:
+        moment = read_time(text)
+    except ValueError as error:
+        return 0, TimeForm.UNREADABLE, f"in the {column_name} column, {error}"
+    return to_microseconds(moment), form_of(moment), None
 
 
 def _unreadable(documents: pa.RecordBatch) -> _Reasons:

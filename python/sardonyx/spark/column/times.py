@@ -40,11 +40,15 @@ def time_columns(time: Column, zone: Column | None = None, session_zone: str | N
     return time_us, sf.when(time_us.isNull(), sf.concat(task_zone, sf.lit(" "), text))
 
 
-@lru_cache(1024)  # a column of dates has few values
 def read_time(value: bytes) -> datetime:
-    """The time in a value of the second of `time_columns`: a zone, a space and a text. Raises `ValueError`."""
+    """The time in a value of the second of `time_columns`: a zone, a space and a text. Raises `ValueError`.
+
+    If the zone is empty, a local time stays local, for joins to judge.
+    """
     name, _, text = value.decode(errors="replace").partition(" ")
     time = parse_given_time(text)
+    if not name:
+        return time
     if (zone := zone_of_session(name)) is not None:
         return in_zone(time, zone)
     if is_local(time):

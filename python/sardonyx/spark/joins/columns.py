@@ -61,10 +61,14 @@ class WitnessColumns:
         document_id: str | Column | None,
         stream: str | Column | None,
         timestamp: str | Column | None,
+        local_time: str | Column | None = None,
         zones: LocalZones = SESSION_ZONE,
     ) -> None:
+        """`local_time` has the text of a header without a zone. It outranks `timestamp`, and gets no session's zone."""
         self.zones = zones
         streams = as_text(stream)
-        times = time_columns(as_column(timestamp), zones.column(streams), zones.session_zone)
-        columns = (as_column(payload), as_text(document_id), streams, *times)
+        time_us, text = time_columns(as_column(timestamp), zones.column(streams), zones.session_zone)
+        if local_time is not None:
+            text = sf.coalesce(sf.concat(sf.lit(" "), as_column(local_time)), text)
+        columns = (as_column(payload), as_text(document_id), streams, time_us, text)
         self.values = [column.alias(name) for column, name in zip(columns, self.names, strict=True)]

@@ -147,7 +147,7 @@ class SparkRunner:
         self._joins = BatchJoins(
             self._home / "population", self._home, broker.joins, settings.limits, settings.notification_ids
         )
-        self._join_columns = WitnessColumns("payload", "document_id", "stream", "timestamp")
+        self._join_columns = WitnessColumns("payload", "document_id", "stream", "timestamp", "local_time")
         self._stuck_tasks = StuckTasks(self._spark)
         self._upstream = Upstream(settings, self._control.reports, self._control.sources)
         self._input_progress = SiteProgress(settings, self._upstream)

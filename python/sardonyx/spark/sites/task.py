@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pickle
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 
 from sardonyx.broker import Broker, QuietBroker
-from sardonyx.inputs.given_times import localized
+from sardonyx.inputs.given_times import local_text
 from sardonyx.inputs.repair import Repairer
 from sardonyx.kafka.loop import next_size
 from sardonyx.kafka.records import Received, Record
@@ -40,7 +40,13 @@ ROUTED = "routed binary, input_bytes long, streams array<string>, earliest_us ar
 """The columns of `RouteTask.records`."""
 _ORIGIN = ("stream", "source", "root-site")
 _DOCUMENTS = pa.schema(
-    {"document_id": pa.string(), "stream": pa.string(), "timestamp": pa.timestamp("us", "UTC"), "payload": pa.binary()}
+    {
+        "document_id": pa.string(),
+        "stream": pa.string(),
+        "timestamp": pa.timestamp("us", "UTC"),
+        "payload": pa.binary(),
+        "local_time": pa.string(),
+    }
 )
 DOCUMENT_COLUMNS = field_types(_DOCUMENTS)
 
@@ -128,17 +134,12 @@ class RouteTask:
         """The documents themselves, for joins."""
         routes = SourceRoutes(self.site, Sites([*self.links, (self.site, self.site)]))
         dated = (self.joins and self.joins.timestamps) or ()
-        time_zone = None if self.joins is None else self.joins.time_zone
         for received in (each for batch in batches for each in portions(filter(routes.is_for_here, _received(batch)))):
             # A document that comes in part satisfies no join.
             arrived, _ = arrivals(received, self.site, self.sources, self.limits, self.key_is_id, dated)
-            whole = (arrival.document for arrival in arrived if not arrival.parts)
-            given = [
-                replace(one, timestamp=localized(one.timestamp, time_zone, one.stream)) if time_zone else one
-                for one in whole
-            ]
-            columns = [[getattr(one, name) for one in given] for name in _DOCUMENTS.names]
-            yield pa.record_batch(columns, schema=_DOCUMENTS)
+            given = [arrival.document for arrival in arrived if not arrival.parts]
+            columns = [[getattr(one, name) for one in given] for name in _DOCUMENTS.names[:-1]]
+            yield pa.record_batch([*columns, [local_text(one.timestamp) for one in given]], schema=_DOCUMENTS)
 
     def _router(self) -> Router:
         router = _router(self.site, self.links, self.here, self.wanted, self.limits, self.notification_ids)

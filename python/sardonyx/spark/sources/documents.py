@@ -42,8 +42,10 @@ from sardonyx.spark.sources.skipped.checks import OpenedFiles
 from sardonyx.spark.sources.storage import LocalStorage, Storage
 from sardonyx.spark.sources.table_logs import refuse_tables
 
-__all__ = ["PipelineSource", "check_payload", "file_reader", "for_fields", "open_documents"]
+__all__ = ["LOCAL_TIME", "PipelineSource", "check_payload", "file_reader", "for_fields", "open_documents"]
 
+LOCAL_TIME = "sardonyx_local_time"
+"""The column with the text of a header `timestamp` that has no zone, if the source reads that header."""
 _STATED_TIME, _NAME = "sardonyx_stated_time", "sardonyx_name"
 _LISTING_OPTIONS = ("fs.", "pathglobfilter", "recursivefilelookup", "modifiedbefore", "modifiedafter")
 
@@ -276,6 +278,7 @@ def _with_headers(
             stated["document_id"] = sf.coalesce(read["document_id"], columns["document_id"])
         if has_own_time:
             stated[_STATED_TIME] = sf.timestamp_micros(read["timestamp_us"])
+            stated[LOCAL_TIME] = read["local_time"]
     return records, columns | stated
 
 

@@ -95,10 +95,7 @@ def headers_of(records: DataFrame, *, with_times: bool) -> Column:
 def read_task(default_stream: str | None, joins: JoinSettings, limits: Limits) -> ReadTask:
     """The task that reads keys and headers for Spark's own matching and joins."""
     dated = frozenset(joins.timestamps or ())
-    reader = MessageReader(
-        default_stream, dated, refuses_unreadable_time=False, empty_fault=None, time_zone=joins.time_zone
-    )
-    return ReadTask(reader, limits)
+    return ReadTask(MessageReader(default_stream, dated, refuses_unreadable_time=False, empty_fault=None), limits)
 
 
 def transport_time(joins: JoinSettings) -> Column:
@@ -143,8 +140,8 @@ class RecordColumns:
         }
         if timestamp is None:
             timestamp = sf.coalesce(sf.timestamp_micros(stated["timestamp_us"]), transport_time(joins))
-        self.of_documents = (sf.coalesce(stated["payload"], "value"), *self._identity, timestamp)
-        """The payload, id, stream and time of the documents that `add_to` returns."""
+        self.of_documents = (sf.coalesce(stated["payload"], "value"), *self._identity, timestamp, stated["local_time"])
+        """The `DocumentColumns` of the documents that `add_to` returns."""
 
     def add_to(self, records: DataFrame) -> DataFrame:
         """The records with the further columns `document_id`, `stream` and `STATED`."""

@@ -15,6 +15,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import BinaryType, LongType, StringType, StructType
 
 from sardonyx.inputs.bodies import decoded, is_packed
+from sardonyx.inputs.given_times import local_text
 from sardonyx.inputs.messages import CONTENT_HEADERS, MessageReader, Reading, header_texts
 from sardonyx.model import to_microseconds
 from sardonyx.settings import Limits
@@ -50,6 +51,7 @@ class ReadTask:
         .add("document_id", StringType())
         .add("stream", StringType())
         .add("timestamp_us", LongType())
+        .add("local_time", StringType())
         .add("payload", BinaryType())
         .add("content_type", StringType())
     )
@@ -88,7 +90,7 @@ class ReadTask:
                 content_type = plain.content_type if plain.content_type and is_packed(plain.payload or b"") else None
                 timestamp_us = message.timestamp and to_microseconds(message.timestamp)
                 name = message.document_id or message.name or None
-                rows.append((name, message.stream, timestamp_us, payload, content_type))
+                rows.append((name, message.stream, timestamp_us, local_text(message.timestamp), payload, content_type))
                 if (size := size + len(payload or b"")) >= BATCH_BYTES:
                     yield pa.array(rows, kind)
                     rows, size = [], 0

@@ -20,6 +20,8 @@ class DocumentColumns(NamedTuple):
     document_id: str | Column | None = None
     stream: str | Column | None = None
     timestamp: str | Column | None = None
+    local_time: str | Column | None = None
+    """The text of a header `timestamp` that has no zone."""
 
 
 class StreamColumns:
