@@ -357,6 +357,12 @@ impl Shard {
             });
             builder.add([xxh3_64(id)].into_iter().chain(*mark), &record);
         }
+        self.flush_possible_losses(engine, builder);
+        next
+    }
+
+    /// Writes the possible losses that this batch has added.
+    pub(super) fn flush_possible_losses(&self, engine: &Engine, builder: &mut SegmentWriter) {
         for (key, record) in
             loss_records(&engine.state).filter(|(_, record)| !self.alarms.possible_losses.contains(record))
         {
@@ -366,7 +372,6 @@ impl Shard {
         if let Some(note) = lost_measures_note(&lost, &self.plan.names) {
             builder.add([LOST_MEASURES_KEY], &note);
         }
-        next
     }
 }
 

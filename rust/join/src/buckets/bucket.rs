@@ -551,7 +551,7 @@ impl Bucket {
         let mut next: Map<StreamSetId, i64> = Map::default();
         if is_table {
             summary.open_deadlines = engine.state.timers.count() as u64;
-        } else if summary.clock.is_some() || !engine.state.possible_losses.is_empty() {
+        } else if summary.clock.is_some() {
             let mut builder = SegmentWriter::default();
             if let Some(fired) = &mut summary.fired {
                 next = shard.flush_alarms(&engine, &mut builder);
@@ -564,6 +564,11 @@ impl Bucket {
             flush_dates(&engine.state, &loaded_dates, &mut builder);
             shard.flush_lineage(&engine.state, &mut builder);
             shard.flush(&engine.state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
+            summary.segment = builder.finish();
+        } else {
+            // No document has had a usable time yet, but the refused ones mark later absences.
+            let mut builder = SegmentWriter::default();
+            shard.flush_possible_losses(&engine, &mut builder);
             summary.segment = builder.finish();
         }
         for (set, lag) in after.lagging() {
