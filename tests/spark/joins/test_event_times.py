@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from unittest.mock import patch
 
 import pytest
 
@@ -13,8 +14,10 @@ from sardonyx.errors import SettingsError
 from sardonyx.generations import publish_generation
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
+from sardonyx.spark.joins.timestamps import EventTimes
 from sardonyx.spark.pipeline.advice import JoinAdvice
 from sardonyx.spark.pipeline.times import time_source
+from sardonyx.system.storage import LocalFolder
 from tests.spark.spark_support import configured, drop, source_documents
 
 JOIN = {"id": "j", "language": "xscl", "query": "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"}
@@ -135,3 +138,13 @@ def test_a_stream_says_once_that_its_time_zone_has_changed(spark, tmp_path, capl
         with configured(spark, STATE_STORE):
             run(spark, tmp_path, {"stream": "shop"}, joins=joins, joins_on=joins_on, checkpoint=f"{tmp_path}/state")
         assert caplog.text.count("the time_zone of the stream 'shop' has changed") == min(number, 1)
+
+
+def test_a_zone_for_all_documents_is_recorded_once_and_its_change_is_told(tmp_path, caplog):
+    times = EventTimes(LocalFolder(tmp_path))
+    times.note_time_zones({None: "Europe/Berlin"})
+    with patch.object(LocalFolder, "write", side_effect=AssertionError("the record has not changed")):
+        times.note_time_zones({None: "Europe/Berlin"})
+    times.note_time_zones({None: "Asia/Tokyo"})
+    (warning,) = caplog.messages
+    assert warning.startswith("the time_zone of the documents has changed")

@@ -21,7 +21,7 @@ from sardonyx.system.storage import Folder
 __all__ = ["EventTimes", "TimeSource"]
 
 _FILE = "sardonyx-times.json"
-"""`time_zones`: by stream, the zone of the local times of the last batch."""
+"""`time_zones`: by stream, the zone of the local times of the last batch. The key "" stands for all other documents."""
 
 _NO_ARRIVAL = (
     "files and tables have no time of arrival. Name the column of their times in timestamp, or the XPath of their "
@@ -85,12 +85,14 @@ class EventTimes:
         Raises `JoinStateError` if the record is damaged.
         """
         before = self._read()
-        former_zones = before.get("time_zones", {})
+        former_zones = {stream or None: zone for stream, zone in before.get("time_zones", {}).items()}
         if before and former_zones == zones:
             return
         for stream in streams_with_other_zones(former_zones, zones) if before else ():
-            _LOG.warning(TIME_WARNINGS["time_zone_changed"], f"the stream {stream!r}")
-        self._checkpoint.write_json(_FILE, before | {"time_zones": zones})
+            subject = "the documents" if stream is None else f"the stream {stream!r}"
+            _LOG.warning(TIME_WARNINGS["time_zone_changed"], subject)
+        recorded = {stream or "": zone for stream, zone in zones.items()}
+        self._checkpoint.write_json(_FILE, before | {"time_zones": recorded})
 
     def _read(self) -> dict[str, Any]:
         try:
