@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from pathlib import Path
 from textwrap import dedent
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 import httpx2
 import pytest
 
+from sardonyx import Subscription
 from sardonyx.errors import SettingsError
 from tests.service.conftest import client_of, make
 from tests.service.process import serving
@@ -18,6 +20,8 @@ from tests.support import manual
 from tests.support.kafka_admin import until
 
 pytest.importorskip("pyspark")
+
+from pyspark.sql.functions import lit
 
 from sardonyx.spark import publish_each_batch
 from tests.spark.spark_support import drop
@@ -48,9 +52,9 @@ def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkey
         "unshipped": {"query": "/order[id->a] NOT FOLLOWED BY{a = b, 2 s} /ship[id->b]", "language": "xscl"},
     }
     code = dedent(manual.read("reference/api-spark.md", "publish_each_batch").rstrip().rpartition("\n\n")[2])
-    code = code.replace('"orders")', '"orders", payload="xml", document_id="id")')  # the form for files
+    code = code.replace('"orders")', '"orders", payload="xml", document_id="id", timestamp=lit(None))')  # for files
     records = spark.readStream.schema("id string, xml string").json(str(inbox))
-    names = {"records": records, "publish_each_batch": publish_each_batch}
+    names = {"records": records, "publish_each_batch": publish_each_batch, "lit": lit}
     with (
         serving(tmp_path, **settings) as service,
         httpx2.Client(base_url=f"{service.url}/v1", headers=service.headers, timeout=60) as client,
@@ -79,6 +83,26 @@ def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkey
     assert any("MapInArrow" in each for each in plans)
     files = [each.read_bytes() for each in (*(tmp_path / "state").rglob("*"), tmp_path / "errors") if each.is_file()]
     assert PASSWORD not in repr([plans, files, names["each"]._driver.target(None)])
+
+
+@pytest.mark.parametrize(
+    ("joined", "timestamps", "is_refused"),
+    [("shop", None, True), ("bank", None, False), ("shop", {"shop": "/*/@at"}, False)],
+)
+def test_a_table_needs_a_time_if_a_join_reads_it(spark, store_database, tmp_path, joined, timestamps, is_refused):
+    streams = {"shop": {"sources": [{"pipeline": "orders"}]}, "bank": {}}
+    settings = {"store": store_database, "streams": streams, "broker": {"joins": {"timestamps": timestamps}}}
+    (file := tmp_path / "service.yaml").write_text(json.dumps(settings))
+    table = spark.sql("""SELECT 'o1' AS id, '<order at="2026-05-04T12:00:00Z"/>' AS xml""")
+    with client_of(service := make(tmp_path, **settings)):
+        service.register(Subscription("all", "/order"))
+        service.register(Subscription("j", "/order[@at->a] JOIN{a = b, 1 h} /ship[@at->b]", "xscl", stream=joined))
+        until(lambda: any(source.pipeline for source in service.sources()), "the grant")
+        publish = publish_each_batch(file, "orders", payload="xml", document_id="id")
+        for batch_id in range(2 if is_refused else 1):
+            with pytest.raises(SettingsError, match="no time of arrival") if is_refused else nullcontext():
+                publish(table, batch_id)
+        assert [each.document_id for each in service.documents()] == ([] if is_refused else ["o1"])
 
 
 def test_a_stream_waits_for_a_secret_and_can_be_stopped(spark: Any, store_database: str, tmp_path: Path) -> None:

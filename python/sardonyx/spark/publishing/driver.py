@@ -22,6 +22,7 @@ from sardonyx.spark.accumulators import warnings_of
 from sardonyx.spark.publishing.target import Target, current_state
 from sardonyx.store import SavedIndex, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.joins.stream_clocks import is_joined
 from sardonyx.store.pipelines import Pipeline, Run
 from sardonyx.store.shared_settings import SettingsChangedError
 
@@ -86,6 +87,8 @@ class Driver:
         self._broadcasts: deque[FileBroadcast] = deque()
         self._file, self._file_content = file and file.absolute(), b""
         self._local, self._broker = settings, settings.broker
+        self._resolved = settings
+        """The service's settings as of the last `prepare`."""
         self._servers: Mapping[str, Sequence[str]] = {}
         """By cluster, the service's bootstrap servers as of the last `prepare`."""
         self._first_servers: dict[str, list[str]] = {}
@@ -121,6 +124,14 @@ class Driver:
                 "settings file of Spark's driver names the same Kafka, and restart the run"
             )
 
+    def joins_without_time(self, stream: str) -> bool:
+        """After `prepare`: whether a join may read a stream for which the service has no XPath, profile or clock."""
+        rules = self._resolved.stream(stream)
+        if rules.profile or rules.clock == "arrival" or stream in (self._broker.joins.timestamps or ()):
+            return False
+        with self.store.reading() as connection:
+            return is_joined(connection, stream)
+
     def _trust_addresses(self, shared: SharedSettings) -> None:
         """Take each local address for an equivalent of the first address that the service is seen to have for it."""
         self._first_servers = shared.kafka_servers | self._first_servers
@@ -142,7 +153,8 @@ class Driver:
         shared = SharedSettings.from_json(shared_settings.load(self.store, token))
         self._trust_addresses(shared)
         with tempfile.TemporaryDirectory(prefix="sardonyx-settings-") as folder:
-            broker = shared.resolve(self._local, Path(folder), self._aliases).broker
+            resolved = shared.resolve(self._local, Path(folder), self._aliases)
+        broker = resolved.broker
         if keys := shared.overridden(self._local):
             _LOG.warning("the service's settings differ from those of this run, and prevail: %s", ", ".join(keys))
         if broker != self._broker:  # the index lacks the subscriptions that the former limits refused
@@ -150,6 +162,7 @@ class Driver:
                 file.unlink()
             self._target, self._shipped = replace(self._target, index=None), None
         self._broker, self._servers = broker, shared.kafka_servers
+        self._resolved = resolved
         self._target = replace(self._target, local=self._local, token=token, aliases=self._aliases)
 
     def target(self, context: SparkContext | None, token: str | None = None) -> Target:

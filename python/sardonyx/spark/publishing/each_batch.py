@@ -19,7 +19,7 @@ from pyspark.sql.streaming.query import StreamingQuery
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import SettingsMismatchError
-from sardonyx.spark.jvm.queries import Execution
+from sardonyx.spark.jvm.queries import Execution, reads_stored_rows
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
 from sardonyx.spark.publishing.row_task import RowTask
@@ -44,6 +44,11 @@ _ARRIVAL_TIMES = (
     "%s names no timestamp, so its rows are dated on arrival, unless joins.timestamps has an XPath for the stream. In "
     "a backlog, a reply can then precede its request, which gives an uncertain absence. Name the column of event "
     "times in timestamp, or pass timestamp=lit(None) to confirm"
+)
+_NO_ARRIVAL = (
+    "{}: joins need the time of each document, but files and tables have no time of arrival. Name the column of their "
+    "times in timestamp, or their XPath in the service's joins.timestamps. To date them on arrival, pass "
+    "timestamp=lit(None)"
 )
 _LOG = logging.getLogger("sardonyx")
 
@@ -76,10 +81,12 @@ def publish_each_batch(
 
     Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source. A batch
     raises it if a source of the stream has `failOnDataLoss` off, or if it needs Kafka's columns and lacks one.
+    The first batch raises it if a join reads files or a table for which neither `timestamp` nor the service gives a
+    time. `timestamp=lit(None)` dates their rows on arrival, although a backlog can then cause false absences.
 
-    `follow` waits for the query's end, and reports its progress to the service's joins. Give files and tables a
-    `timestamp`, or a backlog can cause false absences. Start a new checkpoint at the earliest offsets, or the job may
-    skip records. You may filter the rows of Kafka's DataFrame, but keep all its columns:
+    `follow` waits for the query's end, and reports its progress to the service's joins. Start a new checkpoint at the
+    earliest offsets, or the job may skip records. You may filter the rows of Kafka's DataFrame, but keep all its
+    columns:
 
         each = publish_each_batch("service.yaml", "orders")
         each.follow(records.writeStream.foreachBatch(each).option("checkpointLocation", "state").start())
@@ -198,17 +205,28 @@ class PublishEachBatch:
     def _rows(self, batch: DataFrame) -> DataFrame:
         """The columns for `RowTask`. The first batch logs how its reading differs from that of the service."""
         payload, document_id, timestamp = self._columns
-        advises, self._has_advised = not self._has_advised, True
+        advises = not self._has_advised
         if payload is None:
             rows = select_records(batch, timestamp)
             if advises:
                 warn_of_options(batch)
+            self._has_advised = True
             return rows
         is_undated_stream = timestamp is None and Execution.current(batch.sparkSession) is not None
         uses_record_times = is_undated_stream and has_record_times(batch)
+        if advises and timestamp is None and not uses_record_times:
+            self._check_time(batch)
         if advises and is_undated_stream:
             _LOG.warning(_RECORD_TIMES if uses_record_times else _ARRIVAL_TIMES, self._run.key)
+        self._has_advised = True
         return select_rows(batch, payload, document_id, timestamp, uses_record_times=uses_record_times)
+
+    def _check_time(self, batch: DataFrame) -> None:
+        """Raise `SettingsError` if a join would take the rows of files or of a table at the time of their batch."""
+        spark = batch.sparkSession
+        is_stored = Execution.current(spark) is None or reads_stored_rows(spark, has_ticks=False)
+        if is_stored and self._driver.joins_without_time(self._run.key.stream):
+            raise SettingsError(_NO_ARRIVAL.format(self._run.key))
 
     def follow(self, query: StreamingQuery) -> None:
         """Wait for the end of a query, as `awaitTermination` does, and tell the service how far it has read.

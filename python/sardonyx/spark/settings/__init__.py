@@ -128,7 +128,8 @@ class SourceSettings(Settings, frozen=True):
         default=None,
         description="The event time for joins, as a column or expression. Default: Kafka's header `timestamp`, "
         "else the XPath in `joins.timestamps`, else the time of the Kafka record. Files and tables have no default. "
-        "`modificationTime` dates the files for whose stream there is no such XPath.",
+        "`modificationTime` dates the files for whose stream there is no such XPath. "
+        "A `prefilter` hands it to the service by default, as the file's arrival.",
     )
     stream: str | None = Field(
         default=None, description="The stream of the documents, unless a Kafka header names another."

@@ -102,7 +102,8 @@ def match_each_batch(
 
     A stream of files or of a table has no time of arrival, so its joins need `timestamp` or `JoinSettings.timestamps`.
     Without these, the first batch of a run raises `SettingsError`. In other streams, such as Kafka's, a document
-    without a timestamp joins at the time of its batch.
+    without a timestamp joins at the time of its batch. So it does in every stream on Spark Connect, which hides the
+    sources of a query.
 
     `on_batch` gets a `BatchReport` after each batch that was written, as in `run_pipeline`. To count a batch without
     matching it twice, `matched` is then cached while `write` runs. On Spark Connect it is called on the server.

@@ -13,7 +13,7 @@ from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.joins import chained_pauses
 
-__all__ = ["Clock", "decide"]
+__all__ = ["Clock", "decide", "is_joined"]
 
 Clock = Literal["document", "arrival"]
 _document = tables.document.c
@@ -39,7 +39,7 @@ def decide(database: Database, stated: Mapping[str, Clock | None]) -> dict[str, 
 
 def _default(connection: sa.Connection, stream: str, recorded: str | None) -> Clock:
     was_dated = recorded == "document" if recorded is not None else _was_dated(connection, stream)
-    return "document" if was_dated and _is_joined(connection, stream) else "arrival"
+    return "document" if was_dated and is_joined(connection, stream) else "arrival"
 
 
 def _was_dated(connection: sa.Connection, stream: str) -> bool:
@@ -52,7 +52,7 @@ def _was_dated(connection: sa.Connection, stream: str) -> bool:
     return bool(is_dated)
 
 
-def _is_joined(connection: sa.Connection, stream: str) -> bool:
+def is_joined(connection: sa.Connection, stream: str) -> bool:
     """Whether a join of any owner may read a stream. Paused joins count."""
     owner_of = partial(chained_pauses.stored_owner, connection)
     joins = (chained_pauses.Join.of(row, is_paused=False) for row in chained_pauses.stored_joins(connection))
