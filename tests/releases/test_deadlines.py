@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
-from sardonyx import Broker, Subscription
+from sardonyx import Broker, Document, Subscription
+from sardonyx.joins.rebuilt import copy_joins
+from sardonyx.joins.reception import Reception
 from tests.releases.archives import extract
 from tests.releases.writers import deadlines, late_replies
 from tests.releases.writers.deadlines import PLAIN_WINDOWS, QUERIES, SINCE_0_4, SINCE_0_6, Step, play
@@ -105,6 +107,19 @@ def test_a_stored_join_keeps_utc_across_saves(release: str, name: str, state: Pa
     broker.publish(f"<order><id>77</id><at>{now - timedelta(minutes=1):%FT%T}</at></order>", stream="shop")
     report = broker.publish(f"<ship><id>77</id><at>{now.isoformat()}</at></ship>", stream="shop")
     assert (report.dead_letters, [each.subscription_id for each in report]) == ((), ["redacted", "shipped"])
+
+
+@pytest.mark.parametrize(("release", "name"), [("30c70b4", "local times")])
+def test_a_stored_join_keeps_utc_when_it_is_rebuilt(release: str, name: str, state: Path) -> None:
+    broker = Broker.load(state.with_suffix(".sdx"), SCENARIOS[name].settings)
+    broker.restore_state(state)
+    engine = broker.joins.new_engine()
+    copy_joins(broker.joins.index, ["shipped"], engine.index)
+    now = datetime.now(UTC)
+    order = Document("order", f"<order><id>77</id><at>{now - timedelta(minutes=1):%FT%T}</at></order>", "shop")
+    ship = Document("ship", f"<ship><id>77</id><at>{now.isoformat()}</at></ship>", "shop")
+    output = engine.join(Reception(broker.settings.joins).receive([order, ship], now))
+    assert (output.errors.num_rows, output.notifications.num_rows) == (0, 1)
 
 
 @each_scenario

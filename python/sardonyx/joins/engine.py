@@ -152,8 +152,10 @@ class JoinEngine:
         self._warnings = WarningLog()
 
     def new_engine(self) -> JoinEngine:
-        """An engine with the same settings and limits, which has no joins."""
-        return JoinEngine(self._new_index(), self.settings, self._cost_limit, self._new_index)
+        """An engine with the same settings and limits, which has no joins. Stored joins keep UTC there too."""
+        engine = JoinEngine(self._new_index(), self.settings, self._cost_limit, self._new_index)
+        engine._state.keep_utc_like(self._state)
+        return engine
 
     def attach(self, state: RebuiltState[JoinEngine]) -> None:
         """Let a state answer for its joins from now on. It must have had all documents so far."""
