@@ -46,6 +46,16 @@ def test_only_the_new_join_is_uncertain_and_only_for_one_look_back(query, quiet)
     ]
 
 
+@pytest.mark.parametrize(("stream", "mark"), [("weather", "before_start"), (None, "before_start"), ("S", None)])
+def test_a_join_without_a_stream_begins_with_the_streams_in_which_its_paths_occur(stream, mark):
+    broker = joining(j=NO_ORDER.replace("S/", "/"))
+    broker.publish(event("tick", 0, 0, stream))
+    for number in range(300):  # so many that the beginnings are pruned
+        broker.publish(event("rain", 0, 0, f"station {number}"))
+    broker.joins.restore(broker.joins.save())
+    assert marks(broker, event("invoice", 1, 100)) == [("j", "invoice1", mark)]
+
+
 def test_replayed_documents_count_as_received():
     broker, orders = joining("1 h", old=BILLED), [event("order", 0, 0), event("order", 1, 40)]
     broker.publish_many(orders)

@@ -4,6 +4,7 @@
 //! those sets follow all documents of that stream. They wait for the inputs of all streams, in whose backlog a path may
 //! yet occur.
 
+use super::beginnings::EarliestTimes;
 use super::clocks::{Clocks, NEVER};
 use super::position::Position;
 use super::watermarks::{OTHER_STREAMS, StreamSetTime, StreamSlot, StreamTime, Watermarks};
@@ -81,6 +82,7 @@ impl Watermarks {
             if let Err(at) = stream.followers.binary_search(&position) {
                 stream.followers.insert(at, position);
                 added.entry(position).or_default().merge(&stream.clocks);
+                self.beginnings.adopt_stream(self.sets[position as usize].id, stream.name.as_deref());
             }
         }
         let mut goes_back = false;
@@ -129,6 +131,7 @@ impl Watermarks {
         writer.write_i64(unnamed.latest);
         unnamed.write(&mut writer);
         writer.write_i64(self.former_hold);
+        self.beginnings.of_streams.write(&mut writer);
         for (stream, path) in self.found_paths().collect::<BTreeSet<_>>() {
             writer.option(stream.map(str::as_bytes), Writer::block);
             writer.write_u64(path);
@@ -143,6 +146,7 @@ impl Watermarks {
         }
         self.streams[OTHER_STREAMS].clocks = Clocks::read(reader.read_i64()?, reader)?;
         self.former_hold = reader.read_i64()?;
+        self.beginnings.of_streams = EarliestTimes::read(reader)?;
         while !reader.is_empty() {
             let slot = reader.option(Reader::text)?.map_or(OTHER_STREAMS, |name| self.add_stream(name.into()));
             let path = self.add_path(reader.read_u64()?);

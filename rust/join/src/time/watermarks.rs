@@ -16,7 +16,7 @@ use super::mixed::Reach;
 use super::position::Position;
 use crate::plan::streams::flows::{Origin, StreamSelector};
 use crate::plan::streams::root_paths::RootPath;
-use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
+use crate::plan::streams::stream_sets::{StreamSetId, StreamSets, stream_id};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::bytes::{self, Reader, Writer};
@@ -52,6 +52,10 @@ pub(super) struct StreamTime {
     pub(super) slowest: i64,
     pub(super) fastest: i64,
     pub(super) settled: i64,
+    /// The population version and the clock of the last recorded beginning. A later document cannot lower that.
+    pub(super) last_beginning: Option<(u64, i64)>,
+    /// Whether `commit` has listed the stream as moved.
+    pub(super) is_listed: bool,
 }
 
 impl Default for StreamTime {
@@ -67,6 +71,8 @@ impl Default for StreamTime {
             slowest: i64::MAX,
             fastest: NEVER,
             settled: NEVER,
+            last_beginning: None,
+            is_listed: false,
         }
     }
 }
@@ -151,25 +157,23 @@ pub struct Watermarks {
 
 impl Watermarks {
     pub(crate) fn new(lateness: i64) -> Watermarks {
-        let (slots, sets, positions, progress, pending, moving, restored) = Default::default();
-        let (streams, fingerprint) = (vec![StreamTime::default(); 2], 0);
         Watermarks {
             lateness,
-            streams,
-            slots,
+            streams: vec![StreamTime::default(); 2],
+            slots: HashMap::default(),
             path_slots: HashMap::default(),
-            sets,
-            positions,
-            fingerprint,
-            progress,
+            sets: Vec::new(),
+            positions: HashMap::default(),
+            fingerprint: 0,
+            progress: Vec::new(),
             former_hold: i64::MAX,
-            pending,
-            moving,
+            pending: Vec::new(),
+            moving: Vec::new(),
             mixed: Vec::new(),
             measured_version: None,
             refuses_passed: false,
             saves_room: false,
-            restored,
+            restored: BTreeMap::new(),
             beginnings: Beginnings::default(),
             forms: SeenForms::default(),
         }
@@ -353,7 +357,11 @@ impl Watermarks {
         let mut known = std::mem::take(&mut self.restored);
         known.extend(self.sets.drain(..).map(|set| (set.id, set.position)));
         let all = stream_sets.sorted();
-        self.streams.iter_mut().for_each(|stream| (stream.readers, stream.followers) = Default::default());
+        for stream in &mut self.streams {
+            stream.readers.clear();
+            stream.followers.clear();
+            stream.last_beginning = None;
+        }
         self.positions = all.iter().map(|(id, _)| *id).zip(0..).collect();
         for (id, set) in &all {
             let slot = |origin| match origin {
@@ -505,16 +513,23 @@ impl Watermarks {
     }
 
     /// Records that the joins registered up to `version` have received a document of the stream `slot`. A late
-    /// document counts as one at the watermark. A join without a stream has looked for its paths in every stream.
+    /// document counts as one at the watermark.
     #[inline]
     pub(crate) fn record_beginning(&mut self, slot: StreamSlot, clock: i64, version: u64) {
-        let is_named = |position: &&u32| self.sets[**position as usize].origins[0] != ALL_STREAMS;
-        for position in self.streams[slot].followers.iter().filter(is_named).chain(&self.streams[ALL_STREAMS].followers)
-        {
+        if self.streams[slot].last_beginning.is_some_and(|last| last.0 == version && last.1 <= clock) {
+            return;
+        }
+        self.streams[slot].last_beginning = Some((version, clock));
+        let start = self.start_of(slot);
+        for position in &self.streams[slot].followers {
             let set = &self.sets[*position as usize];
-            let start = || self.start_of(slot).min(self.held_at(set));
-            let watermark = if set.clock().is_some() { set.position.watermark } else { start() };
-            self.beginnings.record((set.id, version), clock.max(watermark));
+            let watermark = if set.clock().is_some() { set.position.watermark } else { start.min(self.held_at(set)) };
+            self.beginnings.of_sets.record((set.id, version), clock.max(watermark));
+        }
+        if !self.streams[ALL_STREAMS].followers.is_empty() {
+            let watermark = start.min(self.minus_lateness(self.min_hold()));
+            let id = stream_id(self.streams[slot].name.as_deref());
+            self.beginnings.of_streams.record((id, version), clock.max(watermark));
         }
     }
 
@@ -602,14 +617,17 @@ impl Watermarks {
             if self.move_to(position as usize, watermark) {
                 let set = &self.sets[position as usize];
                 moved.sets.push((set.id, set.position.settled));
-                set.streams.iter().for_each(|slot| moved.streams.push(*slot));
+                for slot in &set.streams {
+                    if !std::mem::replace(&mut self.streams[*slot].is_listed, true) {
+                        moved.streams.push(*slot);
+                    }
+                }
             }
         }
-        if moved.sets.len() > 1 {
-            moved.streams.sort_unstable();
-            moved.streams.dedup();
+        for slot in &moved.streams {
+            self.streams[*slot].is_listed = false;
+            self.update_reader_times(*slot);
         }
-        moved.streams.iter().for_each(|slot| self.update_reader_times(*slot));
         moved
     }
 
@@ -641,7 +659,7 @@ impl Watermarks {
             writer.write_i64(*time);
             writer.bytes.push(u8::from(*holds));
         }
-        self.beginnings.write(&mut writer);
+        self.beginnings.of_sets.write(&mut writer);
         writer.block(&origins.bytes);
         writer.block(&self.save_paths().bytes);
         self.forms.write(&mut writer, |set| self.set(set).is_some());
