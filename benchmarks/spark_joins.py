@@ -143,7 +143,7 @@ def _ours(spark: SparkSession, folder: Path, window_us: int) -> list[Batch]:
 
     broker = Broker()
     for leaf in LEAVES:
-        query = f"/item->x[{leaf}->a] FOLLOWED BY{{a = b, {window_us} us}} /item->y[{leaf}->b]"
+        query = f"/item->x[{leaf}->a] FOLLOWED BY{{a = b, 1 us TO {window_us} us}} /item->y[{leaf}->b]"
         broker.register(leaf, query, language="xscl")
     publish_generation(broker, folder / "generations")
     made: list[Batch] = []

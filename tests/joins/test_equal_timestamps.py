@@ -54,6 +54,31 @@ def test_two_heartbeats_do_not_answer_each_other():
     assert notified(f"{LEFT} FOLLOWED BY{{a = b WHERE y >= 0, 1 min}} {RIGHT}", *beats) == []
 
 
+@pytest.mark.parametrize("earlier", [0, 200], ids=["short list", "hot key"])
+@pytest.mark.parametrize("quiet", ["", " QUIET{a, 1 h}"])
+@pytest.mark.parametrize(
+    ("left", "link", "pairs", "is_warned"),
+    [
+        (LEFT, "FOLLOWED BY{a = b, 1 min}", 0, True),
+        (LEFT, "FOLLOWED BY{a = b WHERE y > 0, 1 min}", 0, True),
+        (LEFT, "PRECEDED BY{a = b, 1 min}", 0, True),
+        (LEFT + "[@n > 0]", "FOLLOWED BY{a = b, 1 min}", 0, True),
+        (LEFT + "[@n > 0]", "PRECEDED BY{a = b, 1 min}", 0, True),
+        (LEFT, "FOLLOWED BY{a = b WHERE y > 9, 1 min}", 0, False),
+        (LEFT, "FOLLOWED BY{a = b, 1 us TO 1 min}", 0, False),
+        (LEFT, "FOLLOWED BY{a = b WHERE x != y, 1 min}", 1, False),
+        (LEFT + "[@n > 1]", "FOLLOWED BY{a = b, 1 min}", 1, False),
+    ],
+)
+def test_a_pair_that_the_rule_about_heartbeats_prevents_gives_a_warning(left, link, pairs, is_warned, quiet, earlier):
+    broker = joining(
+        rule=f"{left} {link} {RIGHT}{quiet}", other=f"{LEFT} FOLLOWED BY{{a = b, 1 us TO 9 h}} /z[@key->b]"
+    )
+    broker.publish_many([document(f"old{number}", -100 * (number + 1)) for number in range(earlier)])
+    found = [*broker.publish_many([document("a", 0, n=1), document("b", 0, n=2)]), *broker.advance(END)]
+    assert (len(found), ("tie", "rule") in broker.joins.for_owners) == (pairs, is_warned)
+
+
 @pytest.mark.parametrize(
     ("link", "per_second"),
     [

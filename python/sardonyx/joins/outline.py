@@ -70,7 +70,7 @@ class JoinOutline(NamedTuple):
     is_reflexive: bool = False
     """Whether the last operator is an absence or a look-back whose blocks select the same nodes and key."""
     windows_us: tuple[tuple[int | None, int | None], ...] = ()
-    """The lower and upper bound of each operator's window. None means no stated lower bound, or `INF`."""
+    """The lower and upper bound of each operator's window. `JOIN` and `NEXT` have no lower bound; `INF` is None."""
     origins: frozenset[str | None] = frozenset()
     """The streams from which the streams of its blocks are derived, also indirectly. None stands for every stream."""
 

@@ -72,8 +72,10 @@ _WARNINGS = {
     ),
     "same_id": f"joins that have skipped a pair: %s, such as %r. {SAME_ID}. This is logged once for each join",
     "tie": (
-        "joins for which equal timestamps have prevented a pair of NEXT, or decided one of its steps: %s, such as %r. "
-        "NEXT needs a later partner, so give the documents finer timestamps. This is logged once for each join"
+        "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. NEXT needs "
+        "a later partner, so give the documents finer timestamps. Two documents that both match the left block pair at "
+        "equal timestamps only if WHERE compares them, for example their ids with x != y. This is logged once for each "
+        "join"
     ),
     "unfindable_name": f"joins that may miss a name in a text: %s, such as %r. {UNFINDABLE_NAME}",
     "unreadable_value": f"cases in which a join may have given a wrong answer: %s, such as in %r. {UNREADABLE_VALUE}",

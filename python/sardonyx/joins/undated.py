@@ -46,7 +46,7 @@ def is_meant_for(declared: Collection[str], stream: str | None, index: _core.Ind
 
 
 class ArrivalClock:
-    """Gives undated documents strictly increasing timestamps, since a plain window needs a later partner.
+    """Gives undated documents strictly increasing timestamps, since `NEXT` and heartbeats need a later partner.
 
     For one thread.
 

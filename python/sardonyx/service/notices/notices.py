@@ -49,8 +49,9 @@ _log, _notice_log = logging.getLogger("sardonyx"), logging.getLogger("sardonyx.n
 Publish = Callable[[Sequence[Document], Mapping[str, Sequence[str]]], Awaitable[object]]
 
 TIE = (
-    "Equal timestamps have prevented a pair of NEXT, or decided one of its steps. NEXT needs a later partner, so give "
-    "the documents finer timestamps."
+    "Equal timestamps have prevented a pair, or decided a step of NEXT. NEXT needs a later partner, so give the "
+    "documents finer timestamps. Two documents that both match the left block pair at equal timestamps only if WHERE "
+    "compares them, for example their ids with x != y."
 )
 
 _SKIPPED_PER_DAY = 3

@@ -113,7 +113,7 @@ class ReplySearch:
         `requests` has at least one item of `requests_among`. A search that is continued later gives `after`: at first
         0, and then the number up to which the documents are covered.
         """
-        lower_us, upper_us = self.outline.windows_us[0]
+        _, upper_us = self.outline.windows_us[0]
         request_stream, reply_stream = self.outline.streams
         shift_us = self._shift_us
         self.is_doubtful = True
@@ -121,9 +121,9 @@ class ReplySearch:
             return set(), False
         # Among equal times, the order of arrival decides, so that a document does not answer itself.
         is_one_stream = request_stream == reply_stream or None in self.outline.streams
-        counts_ties = lower_us is not None and not is_one_stream
         starts = {
-            request: (time_us + shift_us, 0 if counts_ties else request.number) for request, time_us in requests.items()
+            request: (time_us + shift_us, request.number if is_one_stream else 0)
+            for request, time_us in requests.items()
         }
         ordered = sorted(starts.values())
         opened = set[int]()

@@ -67,8 +67,8 @@ pub struct Source {
     pub(super) right_look_backs: Durations,
     /// The maximum of `left_windows` and `right_look_backs`.
     max_window: Option<i64>,
-    /// The number of pair queries that read this source on their right, without thresholds, and need the right tuple to
-    /// be strictly later.
+    /// The number of pair queries that read this source on their right, without thresholds, and admit no earlier right
+    /// tuple.
     pub(super) follower_count: u32,
     /// The queries with thresholds on this source, except totals. A side with thresholds counts in none of the fields
     /// above.

@@ -304,6 +304,15 @@ pub struct Query {
 pub(crate) type AncestorBounds = SmallVec<[i64; 2]>;
 
 impl Query {
+    /// Whether the rule about heartbeats may prevent a pair with equal timestamps.
+    pub(crate) fn may_lose_ties(&self) -> bool {
+        let key = &self.key;
+        key.kind == OperatorKind::FollowedBy
+            && key.named_min_gap <= 0
+            && key.twin_rule() == TwinRule::Heartbeats
+            && (key.min_gap == STRICTLY_LATER || key.is_reflexive || self.may_have_twins)
+    }
+
     /// The path with its tests, for a pattern node of the right block that has only a structure.
     pub(crate) fn written_path(&self, id: PatternNodeId) -> Option<&WrittenPath> {
         self.references.written_paths.iter().find(|written| written.pattern_node == id)

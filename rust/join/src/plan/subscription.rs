@@ -8,7 +8,7 @@ use blake2::{Blake2b, Digest};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xquery::parser::StaticContext;
-use sardonyx_query::syntax::xscl::ast::{JoinQuery, Selected};
+use sardonyx_query::syntax::xscl::ast::{JoinQuery, OperatorKind, Selected};
 use sardonyx_query::syntax::xscl::parser::parse;
 use sardonyx_transform::evaluate::StandaloneProgram;
 use std::sync::Arc;
@@ -23,6 +23,15 @@ pub struct Registration {
     /// The default stream, for blocks that name none.
     pub stream: Option<Arc<str>>,
     pub parsed: JoinQuery,
+}
+
+impl Registration {
+    /// Whether every window of `FOLLOWED BY` is written to exclude its start. Between blocks that are written alike, such
+    /// a step is shared with plain windows, but its author needs no warning about ties.
+    pub(super) fn states_strict_order(&self) -> bool {
+        let mut pairing = self.parsed.operators.iter().filter(|operator| operator.kind == OperatorKind::FollowedBy);
+        pairing.all(|operator| operator.lower_us > Some(0))
+    }
 }
 
 /// Why a syntactically valid join cannot be registered.
@@ -130,6 +139,8 @@ pub struct Subscription {
     pub stream: Option<Arc<str>>,
     /// The query of each operator, from left to right. Never empty.
     pub(crate) steps: IdList,
+    /// See [`Registration::states_strict_order`].
+    pub(crate) states_strict_order: bool,
     pub(crate) layout: BlockLayout,
     /// For an absence: the position among the last step's edges of each equality, in the order of the text.
     pub(crate) key_positions: Box<[u32]>,

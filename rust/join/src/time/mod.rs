@@ -27,7 +27,7 @@
 //!   give false pairs that look certain.
 //! - If the deadlines of one stream set feed another, the buckets on the executors fire them by the reader's watermark
 //!   too. Otherwise an open deadline would have to hold that watermark, on which the buckets could not agree.
-//! - A plain window keeps the paper's rule that a partner is strictly later, so existing queries keep their answers.
+//! - A plain window includes its start, because a quick reply often has the timestamp of its request.
 //! - A Spark stream does not apply `hold_timeout`, because a failing input stops the whole query. If the backlog of an
 //!   input is unknown, idle time passes only in empty batches, since an idle stream may have documents in that backlog.
 //! - A full bucket on Spark's executors ends no hold, since the buckets must agree on the watermarks.

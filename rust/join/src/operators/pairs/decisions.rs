@@ -68,6 +68,8 @@ pub(super) struct CandidateQuery {
 pub(crate) struct Decision {
     /// Whether any forward query has admitted equal timestamps. Such pairs are never counted in bulk.
     pub(super) admits_ties: bool,
+    /// Whether [`Query::may_lose_ties`] has held for any query.
+    pub(super) may_lose_ties: bool,
     /// The queries whose right tuple must not be earlier.
     pub(super) forward: SmallVec<[CandidateQuery; 1]>,
     /// The queries whose right tuple may also be earlier, such as `JOIN`.
@@ -150,6 +152,7 @@ impl Decision {
         self.is_countable &= !(population.publishes() && publishes());
         self.is_countable &= query.key.quiet.is_none();
         self.admits_ties |= query.key.min_gap == 0;
+        self.may_lose_ties |= query.may_lose_ties();
         (self.max_since, self.count) = (self.max_since.max(query.since), self.count + 1);
         CandidateQuery { window: query.key.max_distance(), query: id, since: query.since, needs_proof }
     }
@@ -282,7 +285,7 @@ impl Decision {
         self.conditioned.iter().any(|index| !index.is_empty())
     }
 
-    /// Returns false only if no pair from the two summaries satisfies a query.
+    /// Returns false only if no pair from the two summaries satisfies a query, or must be probed (`ties.rs`).
     pub(super) fn may_hold(
         &self,
         population: &Population,
@@ -308,7 +311,7 @@ impl Decision {
                 && left.measures_with(right).is_none_or(|measures| index.has_any(&measures, distance))
         };
         [(0, &self.forward[..]), (1, &self.two_way[..])].into_iter().any(|(looks_back, plain)| {
-            (looks_back == 1 || self.is_forward(max_gap))
+            (looks_back == 1 || self.is_forward(max_gap) || (max_gap == 0 && self.may_lose_ties))
                 && (plain.first().is_some_and(|longest| longest.window >= distance)
                     || passes_bounds(&self.bounded[looks_back])
                     || self.conditioned[looks_back].may_hold(population, pairs, distance, budget))

@@ -25,9 +25,9 @@ mod grouped_matches;
 mod hot_search;
 mod posting_lists;
 mod quiet_classes;
-mod same_id;
 mod saturation;
 mod semi_joins;
+mod ties;
 mod twins;
 
 use crate::ids::TupleId;
@@ -47,6 +47,7 @@ use crate::state::hot_keys::slow_searches::{SLOW_PAIRS, SlowCause};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
 use crate::state::tuples::classes::EdgeSetId;
 use crate::state::tuples::tuple::{DocumentId, Tuple};
+use crate::state::uncertainty::ties::Obstacle;
 use condition_index::TuplePair;
 use decisions::{CandidateQuery, Decision, DecisionCache, NO_EDGES, PairScope, gap_between};
 use foldhash::fast::FixedState;
@@ -358,6 +359,7 @@ impl PairOperator<'_> {
     fn pair_with(&mut self, run: &mut JoinRun<'_>, tuple: &Tuple, is_left: bool, touched: &[TupleId], payer: &Payer) {
         self.state.counters.pairs += touched.len() as u64;
         let mut last: Option<((EdgeSetId, u32), Arc<Decision>)> = None;
+        let mut probed = None;
         for other in touched.iter().copied() {
             if run.budget.cost.is_exhausted() {
                 return;
@@ -384,8 +386,18 @@ impl PairOperator<'_> {
                 last = Some((key, decision));
             }
             let Some((_, decision)) = &last else { continue };
+            // Without thresholds and conditions, the tied tuples of one class and version have the same answer.
+            if tuple.time == head.time
+                && decision.may_lose_ties
+                && (probed.replace((key, head.version)) != Some((key, head.version)) || !decision.is_countable)
+            {
+                self.probe_prevented_pair(run, decision, (tuple, other, is_left), Obstacle::Tie);
+            }
             self.check_decision(run, decision, tuple, other, is_left);
             for (class, of_class) in &decision.quiet {
+                if tuple.time == head.time && of_class.may_lose_ties {
+                    self.probe_prevented_pair(run, of_class, (tuple, other, is_left), Obstacle::Tie);
+                }
                 let Some(query) = of_class.any_query().map(|id| &run.population.queries()[id]) else { continue };
                 let (class, partner) = (run.population.quiet_groups.class(*class), &self.state.tuples[other]);
                 if !self.pair_for_class(run, ClassPair { class, query, tuple, partner, is_left }) {

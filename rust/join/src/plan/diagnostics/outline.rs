@@ -13,7 +13,7 @@ pub struct Outline {
     pub blocks: Vec<(Box<str>, Option<Box<str>>)>,
     pub roots: Vec<Root>,
     pub operators: Vec<OperatorKind>,
-    /// The lower and upper bound of each operator's window. `None` means no stated lower bound, or no upper bound.
+    /// The lower and upper bound of each operator's window. `JOIN` and `NEXT` have no lower bound, and `INF` is `None`.
     pub windows_us: Vec<(Option<i64>, Option<i64>)>,
     /// The window of the last operator or of the total. `None` means unlimited.
     pub window_us: Option<i64>,

@@ -65,6 +65,7 @@ impl Population {
         self.begin_edits();
         let known = &mut self.subscriptions[number];
         (known.query, known.namespaces, known.stream) = (query.clone(), namespaces.clone(), stream.clone());
+        known.states_strict_order = registration.states_strict_order();
         Ok(())
     }
 
@@ -128,6 +129,7 @@ impl Population {
         layout: Option<&BlockLayout>,
         step_placing: StepPlacing<'_>,
     ) -> Result<(), RegisterError> {
+        let states_strict_order = registration.states_strict_order();
         let Registration { id, query, namespaces, stream, parsed } = registration;
         let mut reads: Vec<Arc<str>> = parsed
             .blocks
@@ -179,6 +181,7 @@ impl Population {
             namespaces,
             stream,
             steps: IdList::from_slice(&steps),
+            states_strict_order,
             layout,
             key_positions,
             template: shape,

@@ -1,14 +1,16 @@
-//! Collects warnings about *ties*, which are pairs of `NEXT` that only equal timestamps have prevented, and about pairs
-//! that only equal ids have prevented.
+//! Collects warnings about *ties*, which are pairs that only equal timestamps have prevented, and about pairs that only
+//! equal ids have prevented.
 //!
-//! `NEXT` needs a strictly later partner, which surprises users with coarse timestamps. So it *probes* tuples with equal
-//! timestamps, by testing whether they would pair if one were later. This file limits the work of probing, and remembers
-//! the affected queries so that each is reported once for a population version.
+//! `NEXT` and the rule about heartbeats need a strictly later partner, which surprises users with coarse timestamps. So
+//! operators *probe* tuples with equal timestamps, by testing whether they would pair if one were later. This file limits
+//! the work of probing, and remembers the affected queries so that each is reported once for a population version.
 
 use crate::plan::parts::{QueryId, SourceId};
 use crate::plan::population::Population;
+use crate::plan::subscription::Subscription;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
+use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::sync::Arc;
 
 /// The number of tied tuples of one source that `NEXT` probes for a new tuple on a hot key.
@@ -36,8 +38,8 @@ pub(crate) struct TieWarnings {
     pub(crate) overflowed: HashSet<(SourceId, SourceId), FixedState>,
     probes_left: u32,
     pub(crate) same_id_probes_left: u32,
-    /// The cost so far of the current tuple's probes for equal ids.
-    pub(crate) same_id_cost: u64,
+    /// For each obstacle, the cost so far of the current tuple's probes for pairs.
+    pub(crate) cost: [u64; 2],
 }
 
 impl TieWarnings {
@@ -49,7 +51,7 @@ impl TieWarnings {
         }
         self.probes_left = MAX_PROBES;
         self.same_id_probes_left = MAX_SAME_ID_PROBES;
-        self.same_id_cost = 0;
+        self.cost = [0; 2];
     }
 
     /// Must precede the probes of `NEXT` for the tuples of two sources.
@@ -87,14 +89,20 @@ impl TieWarnings {
         }
         let (queries_to_report, subscriptions) = (std::mem::take(unreported), population.subscriptions());
         let queries = || queries_to_report.iter().filter_map(|id| population.queries().get(*id));
-        let mut ids: Vec<_> = if queries().any(|query| query.partial_match_source.is_some()) {
-            let affected = subscriptions
-                .iter()
-                .filter(|(_, subscription)| subscription.steps.iter().any(|step| queries_to_report.contains(step)));
-            affected.map(|(_, subscription)| subscription.id.clone()).collect()
-        } else {
-            queries().flat_map(|query| &query.subscriptions).map(|number| subscriptions[*number].id.clone()).collect()
+        let is_warned = |subscription: &&Subscription| {
+            let is_asked_for = |step: QueryId| {
+                obstacle == Obstacle::Tie
+                    && subscription.states_strict_order
+                    && population.queries()[step].key.kind == OperatorKind::FollowedBy
+            };
+            subscription.steps.iter().any(|step| queries_to_report.contains(step) && !is_asked_for(*step))
         };
+        let candidates: Vec<&Subscription> = if queries().any(|query| query.partial_match_source.is_some()) {
+            subscriptions.iter().map(|(_, subscription)| subscription).collect()
+        } else {
+            queries().flat_map(|query| &query.subscriptions).map(|number| &subscriptions[*number]).collect()
+        };
+        let mut ids: Vec<_> = candidates.into_iter().filter(is_warned).map(|warned| warned.id.clone()).collect();
         ids.sort_unstable();
         ids
     }

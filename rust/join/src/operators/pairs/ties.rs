@@ -1,15 +1,16 @@
-//! Detects the pairs that only equal ids have prevented, so that their subscriptions get a warning.
+//! Detects the pairs that only the rule about heartbeats or equal ids have prevented, for a warning.
 //!
-//! Such a pair is evaluated as if the ids differed, but produces no result. `state/uncertainty/ties.rs` collects the
-//! affected queries.
+//! Such a pair is evaluated as if the obstacle were absent, but produces no result. `state/uncertainty/ties.rs` collects
+//! the affected queries.
 
 use super::condition_index::TuplePair;
 use super::decisions::{CandidateQuery, Decision};
 use super::{JoinRun, PairOperator};
 use crate::ids::TupleId;
-use crate::operators::proof::Proof;
+use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Payer, ResourceBudget};
 use crate::plan::patterns::bounds::Measures;
+use crate::plan::query::STRICTLY_LATER;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::uncertainty::ties::Obstacle;
 
@@ -30,26 +31,32 @@ impl PairOperator<'_> {
         let (head, unpaid_work) = (self.state.heads[other as usize], self.decisions.unpaid_work);
         let (left, right) = if is_left { (tuple.class, head.class) } else { (head.class, tuple.class) };
         let decision = self.decisions.decide(run.population, &self.state.classes, head.edges, left, right);
-        self.state.ties.same_id_cost += std::mem::replace(&mut self.decisions.unpaid_work, unpaid_work) - unpaid_work;
+        self.state.ties.cost[Obstacle::SameId as usize] +=
+            std::mem::replace(&mut self.decisions.unpaid_work, unpaid_work) - unpaid_work;
         for each in std::iter::once(&*decision).chain(decision.quiet.iter().map(|(_, of_class)| of_class)) {
-            self.probe_decision(run, each, pair);
+            self.probe_prevented_pair(run, each, pair, Obstacle::SameId);
         }
     }
 
-    fn probe_decision(
+    /// Records the queries that two tuples would satisfy without the `obstacle`. For a tie, the right tuple counts as
+    /// one microsecond later.
+    #[cold]
+    pub(super) fn probe_prevented_pair(
         &mut self,
         run: &JoinRun<'_>,
         decision: &Decision,
         (tuple, other, is_left): (&Tuple, TupleId, bool),
+        obstacle: Obstacle,
     ) {
-        if self.state.ties.same_id_cost >= MAX_COST_PER_TUPLE {
+        if self.state.ties.cost[obstacle as usize] >= MAX_COST_PER_TUPLE {
             return;
         }
         let population = run.population;
         let (parts, stored, mut budget) =
             (population.parts(), &self.state.tuples[other], ResourceBudget::new(MAX_COST_PER_PAIR));
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
-        let gap = right.time.saturating_sub(left.time);
+        let is_tie = obstacle == Obstacle::Tie;
+        let gap = if is_tie { STRICTLY_LATER } else { right.time.saturating_sub(left.time) };
         let (forward, two_way) = decision.counts_within(gap);
         let plain = [&decision.forward[..forward], &decision.two_way[..two_way]];
         let (mut candidates, mut conditioned) = (Vec::new(), Vec::new());
@@ -67,21 +74,37 @@ impl PairOperator<'_> {
                 .into_iter()
                 .map(|(candidate, is_certain)| CandidateQuery { needs_proof: !is_certain, ..candidate }),
         );
-        self.state.ties.same_id_cost += candidates.len() as u64;
+        self.state.ties.cost[obstacle as usize] += candidates.len() as u64;
         for CandidateQuery { query: id, since, needs_proof, .. } in candidates {
             let query = &population.queries()[id];
-            if self.state.ties.is_known(Obstacle::SameId, id) || self.excludes_tie(query, left, right) {
+            if self.state.ties.is_known(obstacle, id) {
                 continue;
             }
+            let is_twin = |twin: &Tuple| {
+                let (goal, values) =
+                    (ProofGoal { query, outputs: &[], checks: ProofChecks::Blocks }, &self.state.values);
+                Measures::of(right, Some(twin), parts, values).reach(&query.key.bounds)
+                    && Proof::solve(goal, parts, values, Some(twin), right, &mut budget, Payer::Query(id))
+                        .is_some_and(|choices| !choices.is_empty())
+            };
+            let is_prevented = if is_tie {
+                let of_run = run.done.iter().chain(&run.waiting);
+                query.may_lose_ties()
+                    && !self.state.are_source_and_result(left, right)
+                    && (self.excludes_tie(query, left, right)
+                        || self.twins_of(population, of_run, query, right, true).into_iter().any(is_twin))
+            } else {
+                !self.excludes_tie(query, left, right)
+            };
             let mut is_proved = || {
                 let choices =
                     Proof::run(query, parts, &self.state.values, Some(left), right, &mut budget, Payer::Query(id));
                 choices.is_some_and(|choices| !choices.is_empty())
             };
-            if since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
-                self.state.ties.record(Obstacle::SameId, id);
+            if is_prevented && since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
+                self.state.ties.record(obstacle, id);
             }
         }
-        self.state.ties.same_id_cost += budget.spent();
+        self.state.ties.cost[obstacle as usize] += budget.spent();
     }
 }
