@@ -13,6 +13,7 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.inputs.batch import DocumentBatch, DocumentList
+from sardonyx.inputs.given_times import TimeForm, with_form
 from sardonyx.inputs.parsed import parse_batch, with_tree
 from sardonyx.model import Document, Stamp, from_microseconds
 from sardonyx.settings import Limits
@@ -42,6 +43,8 @@ class DocumentColumns(DocumentBatch):
     envelope. The columns hold what the store gets of it, and decide its timestamp and arrival."""
     is_stamped: pa.BooleanArray | None = None
     """Whether each timestamp is a `Stamp`; None if none is."""
+    time_forms: pa.UInt8Array | None = None
+    """The `TimeForm` of each timestamp; None if all are missing or instants."""
 
     def __len__(self) -> int:
         """How many documents there are."""
@@ -56,8 +59,8 @@ class DocumentColumns(DocumentBatch):
         if isinstance(rows, slice):
             columns = (self.ids[rows], self.payloads[rows], self.times_us[rows], self.stream, self.arrival)
             read = (self.trees and self.trees[rows], self.facts and self.facts[rows])
-            is_stamped = self.is_stamped and self.is_stamped[rows]
-            return DocumentColumns(*columns, *read, self.originals and self.originals[rows], is_stamped)
+            kinds = (self.is_stamped and self.is_stamped[rows], self.time_forms and self.time_forms[rows])
+            return DocumentColumns(*columns, *read, self.originals and self.originals[rows], *kinds)
         row = range(len(self))[rows]
         return next(iter(self[row : row + 1]))
 
@@ -128,7 +131,7 @@ class DocumentColumns(DocumentBatch):
     def without_timestamps(self, streams: Collection[str | None]) -> DocumentColumns:
         if self.stream not in streams:
             return self
-        return replace(self, times_us=pa.nulls(len(self), pa.int64()), is_stamped=None)
+        return replace(self, times_us=pa.nulls(len(self), pa.int64()), is_stamped=None, time_forms=None)
 
     def filter(self, is_kept: pa.BooleanArray) -> DocumentColumns:
         """Some of the documents."""
@@ -136,8 +139,8 @@ class DocumentColumns(DocumentBatch):
         trees = self.trees and list(compress(self.trees, is_kept.to_pylist()))
         originals = self.originals and list(compress(self.originals, is_kept.to_pylist()))
         facts = self.facts and self.facts.filter(is_kept)
-        is_stamped = self.is_stamped and self.is_stamped.filter(is_kept)
-        return DocumentColumns(ids, payloads, times_us, self.stream, self.arrival, trees, facts, originals, is_stamped)
+        kinds = (each and each.filter(is_kept) for each in (self.is_stamped, self.time_forms))
+        return DocumentColumns(ids, payloads, times_us, self.stream, self.arrival, trees, facts, originals, *kinds)
 
     def have_ids(self, ids: Collection[str]) -> pa.BooleanArray:
         """Whether the id of each document is one of some."""
@@ -146,9 +149,15 @@ class DocumentColumns(DocumentBatch):
     def timestamps(self) -> list[datetime | None]:
         """The timestamps as objects."""
         are_stamped = self.is_stamped.to_pylist() if self.is_stamped else repeat(False)
-        return [
+        moments = [
             None if time_us is None else Stamp.at(time_us) if is_stamped else from_microseconds(time_us)
             for time_us, is_stamped in zip(self.times_us.to_pylist(), are_stamped, strict=False)
+        ]
+        if not self.time_forms:
+            return moments
+        return [
+            with_form(moment, TimeForm(form)) if moment and form else moment
+            for moment, form in zip(moments, self.time_forms.to_pylist(), strict=True)
         ]
 
     def sizes(self) -> pa.Array:

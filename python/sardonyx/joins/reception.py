@@ -126,7 +126,8 @@ class Reception:
             given = list(documents.given_payloads())
             (payloads, texts), trees = payloads_of(given), trees_of(given)
         undated = arrived.undated if documents.is_stamped is None else documents.is_stamped
-        return arrived._replace(payloads=payloads, texts=texts, now_us=now_us, trees=trees, undated=undated)
+        arrived = arrived._replace(undated=undated, time_forms=documents.time_forms)
+        return arrived._replace(payloads=payloads, texts=texts, now_us=now_us, trees=trees)
 
     def receive_table(self, documents: pa.Table) -> Arrived:
         """Convert rows of `document_columns`; those without an arrival arrive now."""

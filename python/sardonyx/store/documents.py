@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -19,7 +19,7 @@ from sardonyx._core import concatenated, json_texts
 from sardonyx.inputs.batch import DocumentBatch, DocumentList, as_batch
 from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns
 from sardonyx.inputs.encoding import as_bytes as as_bytes
-from sardonyx.inputs.given_times import forms_of
+from sardonyx.inputs.given_times import TimeForm, form_of
 from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
 from sardonyx.inputs.trimmed import forms
@@ -75,22 +75,23 @@ _PAYLOADS = sa.select(tables.document.c.number, tables.document.c.payload).where
 _COMPARED_ROWS, _COMPARED_BYTES = 250, 64 * 1024
 """So many stored payloads of at most this size are read at a time."""
 _INSERT = (
-    "INSERT INTO document (document_id, stream, timestamp, received_at, payload, is_stamped) {} "
+    "INSERT INTO document (document_id, stream, timestamp, received_at, payload, is_stamped, time_form) {} "
     "ON CONFLICT (stream, document_id) DO NOTHING RETURNING document_id, number"
 )
-_ROW = {"sqlite": "(?, ?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s, %s)"}
-_COLUMN_COUNT = 6
+_ROW = {"sqlite": "(?, ?, ?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s, %s, %s)"}
+_COLUMN_COUNT = 7
 _INSERT_ROWS = 1000
 _INSERT_ARRAYS = _INSERT.format(
-    "SELECT * FROM unnest(%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[], %s::bool[])"
+    "SELECT * FROM unnest("
+    "%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[], %s::bool[], %s::int[])"
 )
 _INSERT_SLICES = _INSERT.format("""
 SELECT json_extract(value, '$[0]'), ?, json_extract(value, '$[1]'), ?,
-    substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]')), ?
+    substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]')), ?, json_extract(value, '$[4]')
 FROM json_each(?) WHERE true
 """)
 """SQLite has no arrays, so it gets all payloads as one blob, and the other columns as JSON."""
-_ARRAYS_FROM = 10
+_ARRAYS_FROM = 50 // _COLUMN_COUNT
 """psycopg parses a statement with more than 50 parameters anew each time, which takes as long as matching."""
 
 
@@ -224,7 +225,9 @@ def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> 
             timestamp = document.timestamp and as_written(document.timestamp, dialect)
             payload = as_bytes(document.payload)
             is_stamped = isinstance(document.timestamp, Stamp) or None
-            values += (document.document_id, document.stream or "", timestamp, received_at, payload, is_stamped)
+            time_form = (document.timestamp and form_of(document.timestamp).value) or None
+            values += (document.document_id, document.stream or "", timestamp, received_at, payload)
+            values += (is_stamped, time_form)
             size += len(payload)
             if len(payload) > _LARGE_BYTES:
                 connection.info["has_large_parameters"] = True  # for `Database.writing`
@@ -235,17 +238,7 @@ def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> 
         else:
             statement = _insert(dialect, rows)
         numbers.update(engines.execute(connection, statement, *values).fetchall())
-    _write_time_forms(connection, documents, numbers)
     return numbers
-
-
-def _write_time_forms(connection: sa.Connection, documents: Sequence[Document], numbers: Mapping[str, int]) -> None:
-    """Record how the timestamps of new documents were written, so that joins judge them alike in a replay."""
-    if (forms := forms_of([each.timestamp for each in documents])) is None:
-        return
-    by_id = {each.document_id: form for each, form in reversed(list(zip(documents, forms.to_pylist(), strict=True)))}
-    if rows := [{"written": number, "time_form": by_id[name]} for name, number in numbers.items() if by_id[name]]:
-        connection.execute(tables.document.update().where(tables.document.c.number == sa.bindparam("written")), rows)
 
 
 def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dict[str, int]:
@@ -261,14 +254,18 @@ def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dic
         return _write_columns(connection, documents[: count // 2]) | _write_columns(connection, documents[count // 2 :])
     stream, received_at = documents.stream or "", as_written(documents.arrival, connection.dialect.name)
     is_stamped = bool(stamped_count) or None
+    time_forms = documents.time_forms or pa.nulls(count, pa.uint8())
+    time_forms = pc.if_else(pc.equal(time_forms, TimeForm.INSTANT), None, time_forms)
     if connection.dialect.name == "postgresql":
         ids, payloads = documents.ids.to_pylist(), documents.payloads.to_pylist()
-        timestamps = replace(documents, is_stamped=None).timestamps()  # plain objects are faster to make
+        timestamps = replace(
+            documents, is_stamped=None, time_forms=None
+        ).timestamps()  # plain objects are faster to make
         arrays = (ids, [stream] * count, timestamps, [received_at] * count, payloads, [is_stamped] * count)
-        return dict(engines.execute(connection, _INSERT_ARRAYS, *arrays).fetchall())
+        return dict(engines.execute(connection, _INSERT_ARRAYS, *arrays, time_forms.to_pylist()).fetchall())
     times, starts = documents.times_us.cast(pa.timestamp("us")).cast(pa.string()), pc.add(pc.subtract(ends, sizes), 1)
-    name, time, start, size = map(json_texts, (documents.ids, times, starts, sizes))
-    rows = json_array(concatenated(["[", name, ",", time, ",", start, ",", size, "]"])).decode()
+    name, time, start, size, form = map(json_texts, (documents.ids, times, starts, sizes, time_forms.cast(pa.int64())))
+    rows = json_array(concatenated(["[", name, ",", time, ",", start, ",", size, ",", form, "]"])).decode()
     payloads = memoryview(joined_bytes(documents.payloads))
     return dict(engines.execute(connection, _INSERT_SLICES, stream, received_at, payloads, is_stamped, rows).fetchall())
 

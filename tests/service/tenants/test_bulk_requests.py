@@ -86,7 +86,7 @@ def unusual(operator):
 def stored(site):
     site.settle()
     wanted = {
-        tables.document: ("number", "document_id", "stream", "timestamp", "payload"),
+        tables.document: ("number", "document_id", "stream", "timestamp", "time_form", "payload"),
         tables.notification: ("document", "document_id", "subscription_id", "endpoint", "result", "notification_id"),
         tables.shared_result: ("document", "notifications", "result"),
         tables.dead_letter: ("document_id", "subscription_id", "kind", "message"),
@@ -351,6 +351,29 @@ def test_unusual_lines_leave_the_others_in_arrow(site, request, monkeypatch, mad
     (objects, parses), (as_objects, parses_of_objects) = costs
     assert objects < 100 < 2000 < as_objects
     assert parses <= parses_of_objects
+
+
+@on_both
+@pytest.mark.parametrize("time_zone", [None, "Europe/Berlin"])
+def test_local_times_stay_in_arrow_and_are_judged_as_in_objects(site, request, monkeypatch, made, time_zone):
+    rows = [{"payload": f"<order id='{n}'/>", "timestamp": "2020-05-04T09:00:00Z"} for n in range(200)]
+    rows[198] = {"payload": "<ship order='1'/>", "timestamp": "2020-05-04 11:30"}
+    rows[199] = {"payload": f"{LATIN}<ship order='2'/>", "timestamp": "2020-05-04 11:40"}
+    objects = []
+
+    def run(site):
+        operator = site.start(SimulatedClock(), streams={"shop": {}}, broker={"joins": {"time_zone": time_zone}})
+        operator.subscribe("pairs", PAIRS, language="xscl")
+        answers = [post(operator, rows)]
+        assert len(operator.told("pairs")) == (2 if time_zone else 0)
+        assert [each["kind"] for each in operator.get("/v1/dead-letters")] == ([] if time_zone else ["timestamp"] * 2)
+        made.clear()
+        answers.append(operator.ok("POST", f"{PATH}?record=o&timestamp=2020-05-04T11:50:00", dump(0, 100)))
+        objects.append(len(made))
+        return answers
+
+    on_both_paths(site, request, monkeypatch, run)
+    assert objects[0] < 100 <= objects[1]
 
 
 def test_a_long_run_of_empty_lines_is_refused_line_by_line(site, request, monkeypatch):

@@ -15,6 +15,7 @@ import pyarrow.compute as pc
 from sardonyx._core import concatenated, content_ids
 from sardonyx.inputs.columns import DocumentColumns, stretches
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.given_times import TimeForm, form_of
 from sardonyx.inputs.items import numbers
 from sardonyx.model import Document, to_microseconds
 from sardonyx.profiles import Profile
@@ -76,11 +77,14 @@ def with_originals(documents: DocumentColumns, by_row: Mapping[int, Sequence[Doc
 
     if (facts := documents.facts) is not None:
         facts = pa.record_batch({name: merged(facts[name], partial(_fact, name)) for name in facts.schema.names})
+    forms = documents.time_forms or pa.repeat(pa.scalar(TimeForm.INSTANT, pa.uint8()), len(documents))
+    forms = merged(forms, lambda own: form_of(own.timestamp) if own.timestamp else TimeForm.INSTANT)
     return replace(
         documents,
         ids=merged(documents.ids, lambda own: own.document_id),
         payloads=merged(documents.payloads, lambda own: as_bytes(own.payload)),
         times_us=merged(documents.times_us, lambda own: own.timestamp and to_microseconds(own.timestamp)),
+        time_forms=forms if pc.max(forms).as_py() else None,
         trees=documents.trees and list(chain(*pieces(documents.trees, lambda _: None))),
         facts=facts,
         originals=list(chain(*pieces([None] * len(documents), lambda own: own))),

@@ -16,8 +16,8 @@ from pydantic_core import SchemaValidator, core_schema, from_json
 from sardonyx._core import json_lines, parse_timestamps
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.encoding import PLAIN_UTF8
-from sardonyx.inputs.given_times import localized, parse_given_time
-from sardonyx.model import Document
+from sardonyx.inputs.given_times import forms_of, localized, parse_given_time
+from sardonyx.model import Document, to_microseconds
 from sardonyx.service.problems import Problem
 
 __all__ = ["MEDIA_TYPES", "count_lines", "read_columns", "read_lines"]
@@ -55,16 +55,24 @@ def count_lines(body: bytes, limit: int) -> int:
 
 
 def read_columns(
-    body: bytes, stream: str, most_lines: int, document_bytes: int = _LONG_BYTES
+    body: bytes,
+    stream: str,
+    most_lines: int,
+    document_bytes: int = _LONG_BYTES,
+    time_zone: str | Mapping[str, str] | None = None,
 ) -> DocumentColumns | None:
-    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line or its time is doubtful.
+    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line may be wrong.
 
     An unusual line has a null payload, and is left to `read_lines`.
     """
     if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is None:
         return None
     texts, ids, moments = found
-    if (times_us := parse_timestamps(moments)) is None or pc.greater(pc.binary_length(ids), _LONG_BYTES).true_count:
+    if any(pc.greater(pc.binary_length(each), _LONG_BYTES).true_count for each in (ids, moments)):
+        return None
+    try:
+        times_us, forms = _read_times(moments, stream, time_zone)
+    except ValueError:
         return None
     payloads = texts.view(pa.large_binary())
     is_short = pc.less_equal(sizes := pc.binary_length(texts), min(document_bytes, _LONG_BYTES))
@@ -73,7 +81,22 @@ def read_columns(
         if pc.sum(sizes.filter(is_unusual)).as_py() > 4 * _LONG_BYTES:  # they would be held in both forms
             return None
         payloads = pc.if_else(is_unusual, None, payloads)
-    return DocumentColumns(pc.if_else(pc.equal(ids, ""), None, ids), payloads, times_us, stream)
+    return DocumentColumns(pc.if_else(pc.equal(ids, ""), None, ids), payloads, times_us, stream, time_forms=forms)
+
+
+def _read_times(
+    texts: pa.Array, stream: str, time_zone: str | Mapping[str, str] | None
+) -> tuple[pa.Array, pa.Array | None]:
+    """Timestamps in microseconds, and their forms. Raises `ValueError` for a text that is no time."""
+    if (instants_us := parse_timestamps(texts)) is not None:
+        return instants_us, None
+    distinct = pc.dictionary_encode(texts, null_encoding="encode")
+    moments = [
+        None if text is None else localized(parse_given_time(text), time_zone, stream)
+        for text in distinct.dictionary.to_pylist()
+    ]
+    times_us, forms = pa.array([each and to_microseconds(each) for each in moments], pa.int64()), forms_of(moments)
+    return times_us.take(distinct.indices), forms and forms.take(distinct.indices)
 
 
 def read_lines(

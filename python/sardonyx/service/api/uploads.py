@@ -169,7 +169,8 @@ class Upload:
             is_long = self.is_lines and lines.count_lines(body, FEW_DOCUMENTS) >= FEW_DOCUMENTS
             may_be_columns = is_long and takes_columns and not self._has_dtd
             largest = self._service.settings.broker.limits.document_bytes
-            if not (may_be_columns and self._take(lines.read_columns(body, self.stream, most, largest), body)):
+            columns = lines.read_columns(body, self.stream, most, largest, self._time_zone) if may_be_columns else None
+            if not self._take(columns, body):
                 yield body
             return
         runs = self._unpacked(body)
@@ -186,12 +187,14 @@ class Upload:
                 return chain(kept, [run], runs)
             kept.append(run)
             self._check_count(count := count + len(run.payloads))
-        if count < FEW_DOCUMENTS or forms_of([self._timestamp]) is not None:  # columns hold only instants
+        if count < FEW_DOCUMENTS:
             return kept
         payloads = pa.concat_arrays([each.payloads.cast(pa.large_binary()) for each in kept])
         time_us = pa.scalar(self._timestamp and to_microseconds(self._timestamp), pa.int64())
         ids = pa.nulls(count, pa.large_string())
-        if not self._take(DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream)):
+        form = forms_of([self._timestamp])
+        forms = form and pa.repeat(form[0], count)
+        if not self._take(DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream, time_forms=forms)):
             return kept
         members = [concatenated([f"{_member(it.member)}#", it.numbers().cast(pa.large_string())]) for it in kept]
         self.members = pa.concat_arrays(members).to_pylist()
@@ -206,7 +209,9 @@ class Upload:
         self.counts, self.has_ids = [1] * len(columns), given.ids.is_valid().to_pylist()
         if rows := pc.indices_nonzero(columns.payloads.is_null()).to_pylist():
             records = (self._document(given.payloads[row].as_py()) for row in rows)
-            singles = records if body is None else lines.read_lines(body, self.stream, largest, set(rows))
+            singles = (
+                records if body is None else lines.read_lines(body, self.stream, largest, set(rows), self._time_zone)
+            )
             contents, count = {}, len(columns)
             for row, document in zip(rows, singles, strict=False):
                 contents[row] = found = self._contents(document, row)
