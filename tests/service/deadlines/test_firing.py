@@ -312,6 +312,7 @@ def test_a_store_writes_what_a_broker_fires(tmp_path):
         assert database.execute("SELECT document FROM notification").fetchall() == [(None,), (None,)]
 
 
+@without_lateness
 def test_another_stream_that_runs_ahead_empties_no_window_of_a_total(rig):
     rig.start()
     rig.subscribe("shop/payment[card->c][amount->v] GROUP{c, 10 min} HAVING avg(v) > 100")

@@ -270,6 +270,7 @@ def test_one_explicit_timestamp_does_not_make_later_replies_miss_their_pause(pas
     assert (past.absent(), past.service.deadlines().open) == ([], 0)
 
 
+@without_lateness
 def test_the_entries_of_one_poll_do_not_make_each_other_late(rig):
     def entry(name, content, second):
         return Message(f"<{name} at='{at(second).isoformat()}'>{content}</{name}>", f"{name}{second}")
@@ -283,9 +284,9 @@ def test_the_entries_of_one_poll_do_not_make_each_other_late(rig):
 def test_a_feed_may_list_its_entries_in_any_order(tmp_path, monkeypatch):
     async def test(service, reader, site):
         service.register(
-            Subscription("watch", "s//item[guid->a] NOT FOLLOWED BY{a = b, 1 min} s//item[title->b]", "xscl")
+            Subscription("watch", "s//item[guid->a] NOT FOLLOWED BY{a = b, 1 h} s//item[title->b]", "xscl")
         )
-        entries = (("reply", "q2", 30), ("q1", "-", 10), ("q2", "-", 20))
+        entries = (("reply", "q2", 1800), ("q1", "-", 600), ("q2", "-", 1200))
         site.put(
             "/feed",
             rss(

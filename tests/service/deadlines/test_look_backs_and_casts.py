@@ -36,7 +36,6 @@ def causes(rig, name):
     return {absence.document_id: [outage.cause for outage in absence.details.outages] for absence in rig.told(name)}
 
 
-@without_lateness
 @pytest.mark.parametrize(
     ("tenant", "disturbance"), [(None, None), ("acme", None), (None, "restart"), (None, "rebuild"), (None, "failure")]
 )
@@ -80,7 +79,6 @@ def test_a_look_back_with_crossed_keys_is_marked(past):
     assert causes(past, "watch") == {"BC": ["backlog"], "AB": []}
 
 
-@without_lateness
 @pytest.mark.parametrize("tenant", [None, "acme"])
 def test_a_published_absence_with_an_outage_gives_a_notice_if_it_can_answer_another(past, tenant):
     shop, depot = start_by_arrival(past, is_shared=True)
@@ -104,7 +102,6 @@ def test_a_published_absence_with_an_outage_gives_a_notice_if_it_can_answer_anot
     assert b'subscription="watch"' in payload
 
 
-@without_lateness
 @pytest.mark.parametrize(
     ("tenant", "disturbance"), [(None, None), ("acme", None), (None, "restart"), (None, "failure"), (None, "too much")]
 )

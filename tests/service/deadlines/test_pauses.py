@@ -57,7 +57,6 @@ def test_a_reply_that_waited_in_a_failing_source_is_in_time(past, tenant, is_bus
     assert (rig.told("shipped"), rig.service.dead_letters()) == ([], [])
 
 
-@without_lateness
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
@@ -114,7 +113,6 @@ def test_a_rebuilt_state_has_the_pauses(rig, tenant):
     ]
 
 
-@without_lateness
 @pytest.mark.parametrize(
     ("down", "settings", "wait"), [(100, {}, 100), (864_000, {}, 3600), (5000, {"publisher_retry_seconds": 3700}, 3700)]
 )
@@ -137,9 +135,9 @@ def test_an_overdue_deadline_waits_for_retries_as_long_as_the_outage_up_to_a_lim
     assert certain(past) == certain(past, "bounded") == [("o1", due, ())]
 
 
-@without_lateness
 @pytest.mark.parametrize("is_dated", [False, True])
 def test_nights_without_the_service_do_not_add_up(past, is_dated):
+    past.joins = {"lateness": 0} if is_dated else {}
     past.start(publisher_retry_seconds=18)
     past.subscribe(UNSHIPPED.replace("1 min", "3 d"))
     began = past.clock.now()

@@ -96,7 +96,7 @@ def test_a_backtest_runs_to_the_end_of_the_data(rig, tenant):
 
 @pytest.mark.parametrize("is_tenant", [False, True])
 def test_routes_and_pages_show_what_is_pending_and_explain_it(site, is_tenant):
-    operator = site.start()
+    operator = site.start(broker={"joins": {"lateness": 0}})
     user = site.tenant("acme", ["shop", "depot"]) if is_tenant else operator
     user.subscribe("watch", UNSHIPPED, language="xscl")
     user.subscribe("plain", "/order", stream="shop")

@@ -70,7 +70,7 @@ def test_records_without_reports_hold_a_total_only_until_the_timeout(past, repor
 
     given, asked, producer, numbers = asyncio.Queue(), asyncio.Event(), Scripted(report), iter(range(1000))
     streams = {"shop": {"sources": [Given(label="topic", make=lambda _: Topic(), interval=None)]}}
-    past.start(streams=streams, broker={"joins": {"hold_timeout": "20 s"}})
+    past.start(streams=streams, broker={"joins": {"lateness": 0, "hold_timeout": "20 s"}})
     past.subscribe(SPENT)
     task = past.run(follow())
     past.idle(27, lambda: past.run(push()))

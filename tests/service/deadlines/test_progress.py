@@ -106,6 +106,7 @@ def test_a_document_that_states_its_time_is_parsed_once(past, tenant):
     assert (_core.parse_count() - before, len(past.told())) == (2, 1)
 
 
+@without_lateness
 def test_the_only_source_of_a_join_delays_no_pair_and_logs_no_report(past):
     start(past, shop := Feed(past, "shop"))
     past.subscribe(FIRST.replace("depot/", "shop/"))
@@ -156,6 +157,7 @@ def test_a_pair_of_next_that_fires_past_a_failing_source_is_uncertain(past):
     assert pairs(past) == [("s1", "unread_input")]
 
 
+@without_lateness
 def test_a_source_holds_again_from_the_first_document_of_its_backlog(past):
     class Unsorted(Feed):
         async def batches(self):
@@ -196,6 +198,7 @@ def test_a_failing_source_of_undated_documents_holds_no_watermark(past):
     assert pairs(past) == [("s1", None)]
 
 
+@without_lateness
 def test_each_partition_holds_the_watermark_until_it_is_read_or_found_empty(rig):
     class Topic(Source):
         partitions = (0, 1, 2)

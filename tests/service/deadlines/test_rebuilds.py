@@ -108,7 +108,6 @@ def test_a_request_is_not_reported_again_after_its_notification_is_deleted(rig):
     assert rig.absent() == []
 
 
-@without_lateness
 def test_an_edit_after_downtime_keeps_the_deadlines_that_wait_for_retries(past):
     rig = past
     rig.start()
@@ -316,7 +315,6 @@ def test_retention_marks_absences_and_takes_nothing_from_other_joins(rig):
     assert "of the stream 'depot' from before 2025-05-01 00:03 UTC are past keep_days" in condition.text
 
 
-@without_lateness
 def test_a_store_that_is_younger_than_its_retention_has_lost_nothing(rig):
     rig.start(streams={"shop": {"keep_days": 1}, "depot": {"keep_days": 1}})
     rig.publish(Document("o1", order(1).payload, "shop"))

@@ -150,7 +150,6 @@ def test_no_reply_is_searched_for_if_the_query_rules_out_an_earlier_one(past, se
     assert (past.absent(), searches) == (["o3"], ["watch"] * is_searched)
 
 
-@without_lateness
 @pytest.mark.parametrize(
     "reason", [None, "second source", "partitions", "HTTP", "failure", "retried entry", "unfinished file"]
 )
@@ -190,6 +189,7 @@ def test_a_reply_is_searched_for_unless_one_input_has_kept_the_order(past, searc
     assert (searches, causes) == ((["watch"], ["overtaken"]) if reason else ([], []))
 
 
+@without_lateness
 @on_both
 @for_both_owners
 def test_a_pair_of_next_whose_partners_tie_is_uncertain_and_keeps_its_document(rig, tenant):

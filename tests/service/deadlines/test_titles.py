@@ -128,6 +128,7 @@ def test_a_total_names_what_it_adds_up(rig):
     assert [summaries(rig, f"t{number}") for number in range(len(titles))] == [[each] for each in titles.values()]
 
 
+@without_lateness
 @pytest.mark.parametrize(
     ("operator", "title"),
     [
