@@ -14,7 +14,7 @@ from sardonyx.spark.joins.buckets.results import warnings_of
 from sardonyx.spark.joins.timing import Advance
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
-from tests.support.drivers.bucket_deadlines import Both, at, documents
+from tests.support.drivers.bucket_deadlines import IN_ORDER, Both, at, documents
 from tests.support.drivers.join_buckets import Cluster
 from tests.support.generators import quiet_joins
 from tests.support.generators.join_rules import scenario_with_rules, without_ties
@@ -123,7 +123,7 @@ def test_a_duplicate_with_other_keys_suppresses_no_absence_and_counts_in_no_tota
 
 
 def test_deadlines_that_were_put_off_fire_although_each_batch_has_a_conflict(tmp_path):
-    cluster, found = Cluster(tmp_path, JoinSettings(), 5), []
+    cluster, found = Cluster(tmp_path, IN_ORDER, 5), []
     cluster.change([Subscription("j", UNSHIPPED, "xscl")])
     for second in range(0, 100, 20):
         conflicts = documents("ship", range(9), second) + documents("ship", range(9, 18), second)
@@ -213,7 +213,7 @@ def test_a_partner_that_met_a_limit_elsewhere_leaves_absences_undecided(tmp_path
 
 
 def test_a_batch_loads_only_its_own_keys_and_those_that_are_due(tmp_path):
-    both = Both(tmp_path, UNSHIPPED.replace("10 s", "100 s"), settings=JoinSettings())
+    both = Both(tmp_path, UNSHIPPED.replace("10 s", "100 s"), settings=IN_ORDER)
     for second in range(20):
         both.publish(documents("order", range(50 * second, 50 * second + 50), second))
     assert both.cluster.counts["join_loaded_units"] == 0
@@ -352,7 +352,8 @@ def test_a_larger_lateness_repeats_no_notification_of_a_running_burst(tmp_path):
     batches = [[documents("order", [0], first + n)[0] for n in range(10)] for first in range(0, 60, 10)]
     assert sum(cluster.publish(batch).total() for batch in batches) == 1
     cluster.settings |= JoinSettings(lateness=timedelta(minutes=10)).for_core()
-    assert not cluster.publish(documents("order", [0], 5.5) + documents("order", [0], 1200))
+    found = cluster.publish([documents("order", [0], second)[0] for second in (5.5, 56.5, 1200)])
+    assert [row[:3] for row in found.elements()] == [("order5.5-0", None, "late_document")], "no watermark goes back"
 
 
 def test_a_quiet_period_is_spread_if_its_keys_determine_the_bucket(tmp_path):
@@ -362,7 +363,7 @@ def test_a_quiet_period_is_spread_if_its_keys_determine_the_bucket(tmp_path):
 
 
 def test_the_state_of_a_burst_does_not_grow_with_its_results(tmp_path):
-    both, sizes, total = Both(tmp_path, "S/order[id->a] QUIET{a, 1 d}", settings=JoinSettings(), buckets=1), [], 0
+    both, sizes, total = Both(tmp_path, "S/order[id->a] QUIET{a, 1 d}", settings=IN_ORDER, buckets=1), [], 0
     for first in range(0, 1200, 20):
         total += both.publish([documents("order", [0], second)[0] for second in range(first, first + 20)]).total()
         sizes.append(both.cluster.counts["join_state_bytes"])
@@ -405,7 +406,7 @@ def test_a_result_that_cannot_be_made_suppresses_nothing(tmp_path):
 
 
 def test_the_settled_history_of_a_key_is_not_loaded(tmp_path):
-    both, loaded = Both(tmp_path, CHANGED.replace("1 min", "1 d"), settings=JoinSettings(), buckets=1), [0]
+    both, loaded = Both(tmp_path, CHANGED.replace("1 min", "1 d"), settings=IN_ORDER, buckets=1), [0]
     for first in range(0, 100, 10):
         states = [documents("order", [0], second, f"<n>{second // 2}</n>")[0] for second in range(first, first + 10)]
         assert both.publish(states).total() == 5 - (first == 0)
@@ -432,7 +433,7 @@ def test_a_unit_with_too_many_keys_is_decided_in_every_bucket(tmp_path):
 def test_deadlines_survive_a_smaller_lateness(tmp_path):
     cluster = Cluster(tmp_path, JoinSettings(lateness=timedelta(seconds=60)), 3)
     cluster.change([Subscription(query, query, "xscl") for query in (UNSHIPPED, TWICE)])
-    batch = documents("order", range(9), 0) + documents("ship", range(5), 1) + documents("order", [0], 1)
+    batch = documents("order", range(9), 0) + documents("ship", range(5), 1) + documents("order", [0], 2)
     assert not cluster.publish(batch + documents("other", [0], 50))
     cluster.settings["lateness_us"] = 0
     assert Counter(row[1] for row in cluster.publish(documents("other", [0], 51))) == {UNSHIPPED: 5, TWICE: 1}
@@ -543,7 +544,7 @@ def test_an_advance_may_precede_the_first_document(tmp_path):
 @pytest.mark.parametrize("batches", [1, 2])
 def test_a_chain_keeps_the_uncertainty_of_its_first_step(tmp_path, batches):
     query = "S/a[id->a] NEXT{a = b, 1 h} S/b[id->b] FOLLOWED BY{b = c, 1 h} S/c[id->c]"
-    both = Both(tmp_path, query, settings=JoinSettings(), buckets=1)
+    both = Both(tmp_path, query, settings=IN_ORDER, buckets=1)
     both.report(InputProgress(None, at(1), False))
     given = [each for second, name in enumerate("abxc") for each in documents(name, "7", 10 * second)]
     for batch in [given] if batches == 1 else [given[:3], given[3:]]:

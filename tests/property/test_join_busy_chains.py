@@ -102,7 +102,7 @@ def test_a_last_step_forms_only_the_pairs_of_the_documents_that_it_selects(arriv
     )
     documents = [reading(n, f"part {n}") for n in range(299)]
     documents.insert(arrival, Document("z", "<z><k>A</k><v>part 200</v></z>", timestamp=at(300)))
-    found = Counter(result.documents for result in broker.publish_many(documents))
+    found = Counter(result.documents for result in broker.publish_many(documents, together=False))
     assert found == Counter((f"A{n}", "A200", "z") for n in range(200))
     assert broker.stats()["join_state_units"] < 600
 

@@ -5,8 +5,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 pytest.importorskip("pyspark")
-from sardonyx import Document, JoinSettings, Subscription
+from sardonyx import Document, Subscription
 from sardonyx.model import to_microseconds
+from tests.support.drivers.bucket_deadlines import IN_ORDER
 from tests.support.drivers.join_buckets import Cluster, Oracle
 
 START = datetime(2026, 5, 1, tzinfo=UTC)
@@ -20,7 +21,7 @@ def marks(tmp_path):
     """Publishes events such as `p1@50` (element, key and second), and returns the marks of the first query."""
 
     def run(events, *queries):
-        library, cluster = Oracle(JoinSettings()), Cluster(tmp_path, JoinSettings(), 3)
+        library, cluster = Oracle(IN_ORDER), Cluster(tmp_path, IN_ORDER, 3)
         found, rows = [], []
         for runner in (library, cluster):
             runner.change([Subscription(f"j{number}", query, "xscl") for number, query in enumerate(queries)])

@@ -90,7 +90,7 @@ def test_marks_agree_with_brute_force(tmp_path, count):
         found, rows = [], []
         for start in range(0, len(events), 40):
             batch = [event.document() for event in events[start : start + 40]]
-            found += library.broker.publish_many(batch)
+            found += library.broker.publish_many(batch, together=False)
             saved, library = library.broker.joins.save(), Oracle(SETTINGS)
             library.change(subscriptions[::-1])
             library.broker.joins.restore(saved)

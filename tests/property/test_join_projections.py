@@ -75,7 +75,7 @@ def outcome(texts, stream, lateness, copies):
             documents.append(Document(f"{side}{number}/{key}", xml, timestamp=at(second)))
     return Counter(
         (result.subscription_id, result.uncertainty, *(name.split("/")[0] for name in result.documents))
-        for result in [*broker.publish_many(documents), *broker.advance(at(10**6))]
+        for result in [*broker.publish_many(documents, together=False), *broker.advance(at(10**6))]
     )
 
 

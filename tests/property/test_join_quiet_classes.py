@@ -41,8 +41,8 @@ def compare(seed, state):
         numbers = range(20 * batch, 20 * batch + 20)
         documents = [document(random, number, at(number * 2 // 3 - random.randint(0, lateness))) for number in numbers]
         times |= {each.document_id: each.timestamp for each in documents}
-        expected.append(plain.publish_many(documents))
-        found.append(quiet.publish_many(documents))
+        expected.append(plain.publish_many(documents, together=False))
+        found.append(quiet.publish_many(documents, together=False))
         del registered[name := random.choice(list(registered))]
         plain.unregister(name)
         quiet.unregister(name)

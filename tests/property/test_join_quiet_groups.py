@@ -56,7 +56,7 @@ def test_agrees_with_the_results_without_quiet(tmp_path, count):
                 times[f"{host}{number}"] = second
                 documents.append(reading(second, random.randrange(20), host, f"{host}{number}"))
             for broker, published in reports.items():
-                published.append(broker.publish_many(documents))
+                published.append(broker.publish_many(documents, together=False))
                 if batch == 4:
                     broker.unregister("s0")
             if random.random() < 0.3:

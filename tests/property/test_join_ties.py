@@ -127,7 +127,7 @@ def test_an_absence_is_uncertain_if_its_own_document_has_a_reply(count):
             for number, events in enumerate(messages)
         ]
         draw.shuffle(documents)
-        found = [*broker.publish_many(documents), *broker.advance(timedelta(days=1))]
+        found = [*broker.publish_many(documents, together=False), *broker.advance(timedelta(days=1))]
         for name in chosen:
             request, *_, reply = name.split()
             expected = {

@@ -194,7 +194,7 @@ def test_random_populations_agree_with_esper() -> None:
             broker = Broker(join_runs.settings(lateness_ms * 1_000))
             assert not broker.register_many((str(n), one.query, "xscl") for n, one in enumerate(subscriptions)).refused
             told = [
-                *broker.publish_many(one.document for one in arrived),
+                *broker.publish_many((one.document for one in arrived), together=False),
                 *broker.advance(join_runs.timestamp(END_MS * 1_000)),
             ]
             found = Counter(by_sardonyx(told))

@@ -187,6 +187,7 @@ def test_the_thresholds_are_arranged_once_for_documents_that_come_and_go() -> No
     broker.register_many((f"s{n}", query.format(n), "xscl") for n in range(100))
     texts = ["<order><total>0.5</total><k>1</k></order>", "<ship><k>1</k></ship>"]
     times = [thresholds.START + timedelta(days=day, seconds=second) for day in range(5) for second in (0, 1)]
-    told = broker.publish_many([Document(f"d{n}", texts[n % 2], timestamp=time) for n, time in enumerate(times)])
+    documents = [Document(f"d{n}", texts[n % 2], timestamp=time) for n, time in enumerate(times)]
+    told = broker.publish_many(documents, together=False)
     assert [one.subscription_id for one in told] == ["s0"] * 5
     assert broker.stats()["join_decision_misses"] == 1

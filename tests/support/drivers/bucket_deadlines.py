@@ -8,6 +8,7 @@ from sardonyx.spark.joins.timing import Advance
 from tests.support.drivers.join_buckets import Cluster, Oracle
 from tests.support.generators.mixed_joins import START
 
+IN_ORDER = JoinSettings(lateness=timedelta(0))
 LATE = JoinSettings(lateness=timedelta(seconds=3))
 
 

@@ -80,7 +80,8 @@ class Oracle:
         return self._counted(self.broker.publish_many(documents, together=True), given, with_filters)
 
     def advance(self, time_us, stream_sets=None):
-        with patch.object(self.broker.joins, "advance", partial(self.broker.joins.advance, stream_sets=stream_sets)):
+        advance = partial(self.broker.joins.advance, stream_sets=stream_sets)
+        with patch.object(self.broker.joins, "advance", lambda *times_us, stream_sets: advance(*times_us)):
             return self._counted(self.broker.advance(from_microseconds(time_us)), (), True)
 
     def _counted(self, report, given, with_filters):

@@ -103,7 +103,7 @@ CALLS = {
     "move": 'broker.save("index"); broker.save_state("state"); broker = Broker.load("index", broker.settings)\n'
     'broker.restore_state("state")',
     "publish": "",
-    "publish_many": "broker.publish_many({})",
+    "publish_many": "broker.publish_many({}, together=False)",
     "together": "broker.publish_many({}, together=True)",
 }
 LANGUAGES = ("xpath", "xquery", "xscl")
