@@ -161,7 +161,7 @@ def test_each_key_of_a_document_is_decided_by_itself(tmp_path):
     both = Both(tmp_path, UNSHIPPED, CHANGED, TWICE, buckets=2)
     many = "".join(f"<id>{n}</id>" for n in range(1, 12))
     both.publish(documents("order", [0], 0, f"{many}<n>1</n>"))
-    both.publish(documents("ship", range(6), 1) + documents("order", [3], 1, "<id>4</id><id>5</id><n>2</n>"))
+    both.publish(documents("ship", range(6), 1) + documents("order", [3], 2, "<id>4</id><id>5</id><n>2</n>"))
     found = both.publish(documents("order", [7], 20, "<n>3</n>")) + both.advance(at(100))
     assert Counter(row[1] for row in found.elements()) == {UNSHIPPED: 6 + 3 + 1, CHANGED: 2, TWICE: 4}
 

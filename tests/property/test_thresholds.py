@@ -80,7 +80,7 @@ def test_joins_in_buckets_agree_with_a_broker(seed: int, is_typed: bool, tmp_pat
 
 
 def test_a_document_is_one_unit_for_all_thresholds_and_kept_as_long_as_one_of_them_needs_it() -> None:
-    broker = Broker()
+    broker = Broker(lateness=timedelta(0))
     query = "/order->o[total > {}][customer->a] FOLLOWED BY{{a = b, {} s}} /ship->s[customer->b]"
     broker.register_many((f"s{n}", query.format(n, 1 + n), "xscl") for n in range(1, 1001))
 
