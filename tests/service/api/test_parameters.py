@@ -25,7 +25,7 @@ def test_names_that_would_mislead_are_refused(routes):
         ("PUT /v1/subscriptions/{subscription_id}", "stream", "give stream in the JSON body"),
         ("PUT /v1/subscriptions/{subscription_id}", "display-name", "give display_name in the JSON body"),
         ("DELETE /v1/subscriptions/{subscription_id}", "dry_run", "it has no parameters"),
-        ("POST /v1/subscriptions", "language", "it has stream, endpoint"),
+        ("POST /v1/subscriptions", "language", "it has stream, endpoint, replay"),
         ("POST /v1/streams/{stream}/documents", "id", "it has timestamp, record"),
         ("PUT /v1/streams/{stream}/documents/{document_id}", "record", "it has timestamp"),
     ]:

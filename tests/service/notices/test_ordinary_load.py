@@ -79,7 +79,7 @@ def test_a_source_that_is_not_read_yet_is_a_problem_only_if_it_delays_a_deadline
     rig.publish(order(1))
     rig.idle(9)
     assert problems(rig) == []
-    rig.idle(63 + GRACE)
+    rig.idle(63 + 60 + GRACE)  # the order states its time, so its deadline also waits for lateness
     assert problems(rig) == ["Deadlines wait for a source"]
     rig.idle(9, poll)
     assert problems(rig) == []
