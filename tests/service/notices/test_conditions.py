@@ -422,7 +422,7 @@ def test_an_undated_absence_of_a_derived_stream_is_logged_as_unchecked(rig, capl
     rig.subscribe(f"SELECT <order>{{$a}}</order> FROM {derived}/order[id->a] PUBLISH clean", "copy")
     rig.subscribe(UNSHIPPED.replace(f"{derived}/", "clean/"))
     rig.publish(order(1)) if is_dated else send(rig, order(1))
-    rig.idle(90)
+    rig.idle(150 if is_dated else 90)  # a stated time also waits for lateness
     assert len(rig.told()) == 1
     levels = [record.levelname for record in caplog.records if "derived documents are not" in record.getMessage()]
     assert (levels, texts(rig, "subscription-warning")) == (["INFO"] * (not is_dated), [])
