@@ -7,6 +7,7 @@ pub(crate) mod doubts;
 mod mentions;
 mod search;
 mod thresholds;
+pub(crate) mod time_form;
 pub mod value_text;
 mod variants;
 pub mod witnesses;

@@ -6,6 +6,7 @@
 
 use super::doubts::Doubt;
 use super::search::search;
+use super::time_form::TimeForm;
 use super::value_text::ValueText;
 use crate::plan::budget::{self as joins, Payer};
 use crate::plan::parts::{OperandId, Parts, PatternNodeId, SourceId};
@@ -14,7 +15,6 @@ use crate::plan::patterns::measures::Measure;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::RootText;
 use crate::plan::streams::root_paths::RootPathList;
-use crate::time::forms::TimeForm;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::{Document, NodeId, NodeKind, Serializer};
