@@ -55,9 +55,9 @@ impl IsoTime {
             [_, _, _, _, b'-', _, _, b'-', _, _, b'T' | b't' | b' ', ..] => {
                 (parse_written(text), Notation::LocalDateTime, Notation::ZonedDateTime)
             }
-            [_, _, _, _, b'-', _, _, b'-', _, _, zone @ ..]
-                if matches!(zone, [] | [b'Z'] | [b'+' | b'-', _, _, b':', _, _]) =>
-            {
+            [_, _, _, _, b'-', _, _, b'-', _, _]
+            | [_, _, _, _, b'-', _, _, b'-', _, _, b'Z']
+            | [_, _, _, _, b'-', _, _, b'-', _, _, b'+' | b'-', _, _, b':', _, _] => {
                 (parse_written(text.get(..DATE_LENGTH)?), Notation::Date, Notation::Date)
             }
             [_, _, b':', ..] => {
