@@ -16,6 +16,7 @@ from tests.service.deadlines.conftest import (
     without_lateness,
 )
 from tests.service.tenants.conftest import site as site
+from tests.support.kafka_admin import until
 
 RULE = UNSHIPPED.replace("1 min", "1 h")
 
@@ -77,10 +78,15 @@ def test_the_console_and_the_api_keep_open_deadlines(site, tenant):
     for number in range(3):
         operator.publish("shop", number, order(number).payload)
 
+    def open_deadlines(name):
+        """A registration waits only a moment for its replay."""
+        until(lambda: not user.get("/v1/deadlines")["is_rebuilding"], "the end of the replay")
+        return user.get(f"/v1/subscriptions/{name}")["deadlines"]["open"]
+
     def save(query, name="watch", **more):
         form = {"query": query, "language": "xscl", "subscription_id": name, "changes": name, "do": "save"}
         response = user.ask("POST", "/try", data=form | more, follow_redirects=False)
-        return response.status_code, user.get("/v1/subscriptions/watch")["deadlines"]["open"], response.text
+        return response.status_code, open_deadlines("watch"), response.text
 
     assert save(RULE + "\r\n", endpoint="ops") == (303, 3, "")
     assert user.get("/v1/subscriptions/watch").items() >= {"endpoint": "ops", "query": RULE + "\n"}.items()
@@ -90,9 +96,6 @@ def test_the_console_and_the_api_keep_open_deadlines(site, tenant):
     assert save(RULE + "[")[:2] == (422, 3)
     assert save(RULE, drop_state="yes") == (303, 3, "")  # the field of a form that an earlier release has served
     assert "no longer join" not in str(user.subscribe("watch", longer, language="xscl")["warnings"])
-
-    def open_deadlines(name):
-        return user.get(f"/v1/subscriptions/{name}")["deadlines"]["open"]
 
     assert 'name="replay"' in user.ask("GET", "/try?language=xscl").text
     save(RULE, "empty", changes="")

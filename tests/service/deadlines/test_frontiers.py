@@ -73,6 +73,7 @@ def test_what_the_poll_after_a_deadline_finds_counts_but_not_what_the_next_finds
     ("tenant", "is_failing", "is_reply_late"), [(None, False, False), ("acme", True, False), (None, True, True)]
 )
 def test_a_reply_counts_that_has_overtaken_its_request(past, tenant, is_failing, is_reply_late):
+    past.joins = {"lateness": 0} if is_reply_late else {}
     start(past, shop := Feed(past, "shop"))
     past.become(tenant)
     past.subscribe()
