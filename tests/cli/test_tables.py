@@ -89,7 +89,7 @@ def test_times_of_spark_and_of_json() -> None:
         assert document.timestamp.replace(tzinfo=UTC) == NOON
 
 
-@pytest.mark.parametrize("options", [[], ["--timestamp", "/*/@at"]])
+@pytest.mark.parametrize("options", [[], ["--timestamp", "/*/@at", "--time-zone", "UTC"]])
 def test_joins_hear_the_times_of_rows(options: list[str]) -> None:
     join = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
     Path("j.jsonl").write_bytes(lines({"id": "j", "query": join, "language": "xscl"}))

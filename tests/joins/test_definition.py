@@ -98,7 +98,7 @@ def test_ends_of_windows() -> None:
     assert pairs(Query((ORDER, SHIP), (join("JOIN", 0),)), messages) == [("o", "same")]
     assert pairs(Query((ORDER, SHIP), (join("FOLLOWED BY", 0),)), messages) == [("o", "same")]
     assert len(pairs(Query((ORDER, SHIP), (join("JOIN", None),)), messages)) == 6
-    assert len(pairs(Query((ORDER, SHIP), (join("FOLLOWED BY", None),)), messages)) == 3
+    assert len(pairs(Query((ORDER, SHIP), (join("FOLLOWED BY", None),)), messages)) == 4
 
 
 def test_late_and_repeated() -> None:
@@ -245,7 +245,7 @@ def test_chains() -> None:
         (join("JOIN", 10), join("FOLLOWED BY", 5, equal("a", "c")), join("JOIN", 4, equal("b", "d"), equal("d", "c"))),
     )
     found = [("o", "s", "q", "p"), ("o", "s", "q", "r"), ("o", "s", "r", "q"), ("o", "s", "r", "t")]
-    assert pairs(query, messages) == found
+    assert pairs(query, messages) == [("o", "s", "p", "q"), *found]
 
 
 def test_results() -> None:

@@ -70,7 +70,7 @@ def test_the_work_for_lines_hardly_grows_with_the_entries(rest: str) -> None:
 )
 def test_the_joins_of_different_customers_do_not_meet(rest: str) -> None:
     def work(count: int) -> int:
-        broker, query = Broker(), f"/a[@customer = '#'][@k != 0][@k->k] {rest}"
+        broker, query = Broker(lateness=0), f"/a[@customer = '#'][@k != 0][@k->k] {rest}"
         broker.register_many((str(n), query.replace("#", str(n)), "xscl") for n in range(count))
         texts = [f"<{name} customer='{n}' k='1'/>" for name in "ab" for n in range(count)]
         broker.publish_many(

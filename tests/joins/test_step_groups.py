@@ -146,7 +146,7 @@ def test_packed_partial_matches_may_list_their_steps_as_release_0_5_did() -> Non
     # the pairs, and have the steps 1 to 3. A bitmap has the tag 2, its first word and its bits.
     (cell,) = {found[0] for found in re.finditer(rb"(?s)\x00D\x03.{16}", saved) if saved.count(found[0]) > 2}
     content = saved[24:].replace(cell, b"\x00D\x02\x00\x00\x0e".ljust(len(cell), b"\x00"))
-    second.joins.restore(saved[:8] + xxhash.xxh3_128_digest(content, seed=8)[::-1] + content)
+    second.joins.restore(saved[:8] + xxhash.xxh3_128_digest(content, seed=9)[::-1] + content)
     expected = list(first.advance(NOW + timedelta(days=1)))
     assert list(second.advance(NOW + timedelta(days=1))) == expected
     assert len(expected) == 3 * 40

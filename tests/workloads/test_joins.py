@@ -16,14 +16,15 @@ from sardonyx.workloads import DocumentShape, FeedShape, JoinShape, TreeShape, d
 from sardonyx.workloads.files import write
 
 JOIN_SETS = ["join-flat", "join-complex", "join-feeds"]
-FORM = re.compile(r"(\S+) (FOLLOWED BY|JOIN)\{(.+), (INF|\d+ s)\} (\S+)")
+FORM = re.compile(r"(\S+) (FOLLOWED BY|JOIN)\{(.+), (1 us TO )?(INF|\d+ s)\} (\S+)")
 
 
 def parts(query: str) -> tuple[str, str, list[tuple[int, int]], str, str]:
     """Left block, operator, equalities as numbers of leaves, window and right block."""
     form = FORM.fullmatch(query)
     assert form is not None, query
-    left, operator, equalities, window, right = form.groups()
+    left, operator, equalities, strict_order, window, right = form.groups()
+    assert (strict_order is not None) == (operator == "FOLLOWED BY")
     pairs = re.findall(r"a(\d+) = b(\d+)", equalities)
     assert equalities.count("=") == len(pairs)
     return left, operator, [(int(a), int(b)) for a, b in pairs], window, right
