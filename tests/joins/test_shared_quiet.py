@@ -58,7 +58,7 @@ def test_a_removed_member_frees_the_keys_that_only_it_needed() -> None:
 
 
 def test_a_long_reply_is_not_compared_with_each_group() -> None:
-    broker = Broker(BrokerSettings(limits=Limits(cost_limit=200_000)))
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=200_000)), lateness=0)
     rule = "SELECT <r>{0}</r> FROM /r[@host->a] NOT FOLLOWED BY{{a = b WHERE w > {1}, 5 s}} /x[@host->b][p->w]"
     rule += " QUIET{{a, 1 h}}"
     broker.register_many((f"q{n}", rule.format(n // 2, n), "xscl") for n in range(200))

@@ -121,6 +121,6 @@ def test_the_driver_goes_on(folder: Path, repeated: int, monkeypatch: pytest.Mon
 def test_a_total_is_incomplete_only_after_a_refused_document_of_its_own(name: str, letters: list[str]) -> None:
     broker = totals.broker_of(total=totals.TOTAL, absence=totals.ABSENCE)
     broker.restore_state(FIXTURES / "65502f1" / "totals" / f"{name}.state")
-    report = broker.publish_many([totals.event("e", 1), totals.event("e", 2), totals.event("other", 3)])
+    report = broker.publish_many([totals.event("e", 1), totals.event("e", 2), totals.event("other", 63)])
     assert [one.subscription_id for one in report] == ["total"]
     assert [one.subscription_id for one in report.dead_letters] == letters
