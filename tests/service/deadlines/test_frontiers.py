@@ -84,7 +84,7 @@ def test_a_reply_counts_that_has_overtaken_its_request(past, tenant, is_failing,
     past.idle(9, shop.poll if is_failing else lambda: None)
     send(past, ship(7, 0))
     if is_reply_late:
-        past.publish(replace(ship(2, 0), timestamp=past.clock.now() - seconds(3)))
+        past.publish(replace(ship(2, 0), timestamp=past.clock.now() - seconds(3), arrival=past.clock.now()))
     else:
         send(past, ship(2, 0))
     past.idle(90, lambda: send(past, ship(past.clock.now().timestamp(), 0)))
@@ -92,6 +92,8 @@ def test_a_reply_counts_that_has_overtaken_its_request(past, tenant, is_failing,
     shop.poll(undated(order(1)), undated(order(2)))
     past.idle(72 + GRACE, shop.poll)
     assert [(name, outages) for name, _, outages in certain(past)] == [("o1", ())]
+    if is_reply_late:  # arrivals move the watermark again one window and `hold_timeout` after a dated document
+        past.idle(180, shop.poll)
     for name in (8, 9):  # the replies within `grace` of the watermark have been kept
         past.idle(9, shop.poll)
         send(past, ship(name, 0))
