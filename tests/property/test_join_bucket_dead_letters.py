@@ -118,4 +118,5 @@ def test_a_duplicate_with_other_content_causes_no_letter_for_its_partner(letters
 def test_a_refused_result_of_a_deadline_names_its_request(letters, step):
     publisher = f"SELECT <copy>{{for $i in 1 to 3000 return <id>{{$i}}</id>}}</copy> FROM {UNSHIPPED} PUBLISH X"
     queries = [publisher, "X/copy[id->a] JOIN{a = b, 4 s} S/bill[id->b]"]
-    assert letters(queries, [event("order", 0)], step, settings=JoinSettings(state_bytes=100_000)) == ["order"]
+    settings = JoinSettings(state_bytes=100_000, lateness=timedelta(0))
+    assert letters(queries, [event("order", 0)], step, settings=settings) == ["order"]
