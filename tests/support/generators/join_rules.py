@@ -46,9 +46,18 @@ def without_ties(made: Scenario, most: int) -> tuple[Scenario, join_runs.Outcome
             return made, join_runs.expected(made, most=most)
         except TiedError as tied:
             (name,) = tied.args
-            made = with_queries(
-                made, lambda own, name=name: replace(own.query, quiet=None) if own.id == name else own.query
-            )
+            made = with_queries(made, lambda own, name=name: _less_tied(own.query) if own.id == name else own.query)
+
+
+def _less_tied(query: Query) -> Query:
+    """A query whose plain FOLLOWED BY is strict or, if it has none, without its quiet period."""
+    strict = tuple(
+        replace(each, lower_us=1)
+        if (each.kind, each.lower_us) == ("FOLLOWED BY", None) and each.window_us != 0
+        else each
+        for each in query.operators
+    )
+    return replace(query, quiet=None) if strict == query.operators else replace(query, operators=strict)
 
 
 class _RulesMaker(PlainMaker):
