@@ -377,7 +377,8 @@ class Batches:
     ) -> None:
         chunk = [each for each in given if isinstance(each, Document)]
         # Everything is matched and joined with the subscriptions of one moment.
-        view, now = self._index.view(), datetime.now(UTC)
+        view = self._index.view()
+        now = datetime.now(UTC)
         if has_joins := bool(chunk) and self._joins(view):
             chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
             chunk = self._file_times.dated(chunk)
@@ -422,7 +423,8 @@ class Batches:
         self, documents: pa.Table, ids: NotificationIds, threads: int | None, together: bool
     ) -> PublishTables:
         """As `Broker.publish_batch`."""
-        table, found = self._document_columns(documents, makes_ids=True), BatchTables(ids)
+        table = self._document_columns(documents, makes_ids=True)
+        found = BatchTables(ids)
         is_one_unit = together and table.num_rows > 0 and self._joins(self._index.view())
         for rows in [table] if is_one_unit else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
@@ -470,7 +472,8 @@ class Batches:
 
     def advance_tables(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishTables:
         """As `Broker.advance_batch`."""
-        found, now_us = BatchTables(ids), to_microseconds(datetime.now(UTC))
+        found = BatchTables(ids)
+        now_us = to_microseconds(datetime.now(UTC))
         outputs = self._advanced(target, now_us)
         self._add_unreturned(found)
         for output in outputs:

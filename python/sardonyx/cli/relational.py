@@ -220,7 +220,8 @@ def match_waiting(store: str, schema: str | None) -> None:
         report = match_waiting(opened)
         for letter in report.dead_letters:
             common.warn(str(letter))
-        found, documents = counted(len(report), "notification"), counted(report.documents, "document")
+        found = counted(len(report), "notification")
+        documents = counted(report.documents, "document")
         click.echo(f"{found} for {documents}")
 
 

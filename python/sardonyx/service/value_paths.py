@@ -55,7 +55,8 @@ class Choice(NamedTuple):
 def occurrences(text: str, root: str, paths: Iterable[str], namespaces: Namespaces) -> list[Occurrence]:
     """Where the paths of a document's `Draft` occur, in document order. Of very many, each path keeps its first."""
     queries = {path: f"/{root}/{path}" for path in paths}
-    has_tags, ranked = not _core.is_json(text), []
+    has_tags = not _core.is_json(text)
+    ranked = []
     for path, nodes in selected_nodes(queries, text, namespaces, node_limit=_NODES_PER_PATH).items():
         for rank, node in enumerate(nodes):
             if (start := node.start) is None:

@@ -231,7 +231,8 @@ def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> 
             size += len(payload)
             if len(payload) > _LARGE_BYTES:
                 connection.info["has_large_parameters"] = True  # for `Database.writing`
-        statement, rows = _INSERT_ARRAYS, len(values) // _COLUMN_COUNT
+        statement = _INSERT_ARRAYS
+        rows = len(values) // _COLUMN_COUNT
         # An array is one more copy of the payloads.
         if dialect == "postgresql" and rows > _ARRAYS_FROM and size <= _LARGE_BYTES:
             values = [values[at::_COLUMN_COUNT] for at in range(_COLUMN_COUNT)]

@@ -95,7 +95,8 @@ def _read_times(
         None if text is None else localized(parse_given_time(text), time_zone, stream)
         for text in distinct.dictionary.to_pylist()
     ]
-    times_us, forms = pa.array([each and to_microseconds(each) for each in moments], pa.int64()), forms_of(moments)
+    times_us = pa.array([each and to_microseconds(each) for each in moments], pa.int64())
+    forms = forms_of(moments)
     return times_us.take(distinct.indices), forms and forms.take(distinct.indices)
 
 

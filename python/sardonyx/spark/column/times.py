@@ -29,7 +29,8 @@ def time_columns(time: Column, zone: Column | None = None, session_zone: str | N
     A time without a zone is read in `zone`, or where that is null, in the session's zone. A `session_zone` stands in
     for the latter in the task. Neither expression fails on an invalid value, with ANSI mode on or off.
     """
-    kind, text = sf.typeof(time), time.cast("string")
+    kind = sf.typeof(time)
+    text = time.cast("string")
     # Spark would take every whole number for seconds, also 20260504 and milliseconds. The task reads those.
     is_for_task = kind.isin("int", "bigint", "date") | ((kind == "string") & text.rlike(_DATE))
     task_zone = sf.current_timezone() if session_zone is None else sf.lit(session_zone)

@@ -101,7 +101,8 @@ class JoinedBatch(NamedTuple):
 
 def run_batch(engine: JoinEngine, batch: LoggedBatch) -> JoinedBatch:
     """Join the documents of a batch, and let time pass."""
-    timing, now_us = batch.timing, batch.arrival_us or 0
+    timing = batch.timing
+    now_us = batch.arrival_us or 0
     engine.report_progress(timing.progress)
     if batch.outage is not None:
         engine.pause(now_us, batch.outage.before_documents())
@@ -179,7 +180,8 @@ class DurableJoins:
         """
         engine, logged = self._prepared(batch_id, generation)
         self._engine = None
-        placements, witnesses = self._placements_of(engine), witness_table(rows)
+        placements = self._placements_of(engine)
+        witnesses = witness_table(rows)
         if logged and logged.placements == placements and _documents(logged.witnesses) == _documents(witnesses):
             batch = logged
         else:
@@ -188,7 +190,9 @@ class DurableJoins:
             batch = replace(batch, outage=outage_of(engine, self._outage, timing.progress, batch.frontier_us, streams))
             self._files.write_batch(batch_id, batch)
         joined = run_batch(moved(engine, generation, batch.settings, self._limits, placements), batch)
-        self._engine, self._next, self._outage = joined.engine, batch_id + 1, batch.outage
+        self._engine = joined.engine
+        self._next = batch_id + 1
+        self._outage = batch.outage
         return joined
 
     def _placements_of(self, engine: JoinEngine) -> bytes:
@@ -203,7 +207,8 @@ class DurableJoins:
             logged = None
         placements = None if logged is None else logged.placements
         engine = self._before(batch_id, generation, placements)
-        self._engine, self._next = moved(engine, generation, engine.settings, self._limits, placements), batch_id
+        self._engine = moved(engine, generation, engine.settings, self._limits, placements)
+        self._next = batch_id
         return self._engine, logged
 
     def _before(self, batch_id: int, generation: Generation, placements: bytes | None) -> JoinEngine:
@@ -222,7 +227,8 @@ class DurableJoins:
         return engine
 
     def _rebuilt(self, batch_id: int, generation: Generation, placements: bytes | None) -> JoinEngine:
-        files, failure = self._files, f"cannot rebuild the join state before batch {batch_id}"
+        files = self._files
+        failure = f"cannot rebuild the join state before batch {batch_id}"
         start = max((number for number in files.states() if number <= batch_id), default=None)
         if start is None:
             raise JoinStateError(
@@ -235,7 +241,8 @@ class DurableJoins:
                 files.delete_state(number)
         engine: JoinEngine | None = None
         for number in range(start, batch_id):
-            batch, used = files.read_batch(number), pinned(self._directory, self._checkpoint, number)
+            batch = files.read_batch(number)
+            used = pinned(self._directory, self._checkpoint, number)
             if batch is None or used is None or used.content_hash != batch.content_hash:
                 raise files.unusable(f"{failure}: batch {number} is missing, or its pin is")
             if engine is None:

@@ -15,7 +15,8 @@ _STORED_FORMATS = (*FILE_SOURCES, "cloudfiles", "delta", "iceberg")
 
 def time_source(settings: PipelineSettings) -> TimeSource:
     """What is known of the times of a pipeline's documents. Whatever a single run reads counts as a table."""
-    source, declared = settings.source, settings.joins.timestamps or {}
+    source = settings.source
+    declared = settings.joins.timestamps or {}
     has_arrival = settings.checkpoint is not None and source.format.lower() not in _STORED_FORMATS
     if source.timestamp is not None or source.stream in declared or (declared and source.stream_column is not None):
         return TimeSource(has_arrival, None)

@@ -172,7 +172,8 @@ def check_not_source(spark: SparkSession, source: SourceSettings, sink: HadoopPa
 
 def _with_join_columns(fields: StructType, results: DataFrame) -> StructType:
     """The columns to record for `read_results`: the fields, after the further columns of joins that results have."""
-    of_joins, missing = [*KIND_AND_DUE, *UNCERTAINTY], {*results.columns} - {*fields.names}
+    of_joins = [*KIND_AND_DUE, *UNCERTAINTY]
+    missing = {*results.columns} - {*fields.names}
     if not any(field.name in missing for field in of_joins):
         return fields
     stored = {field.name: field for field in fields}

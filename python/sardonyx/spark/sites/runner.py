@@ -309,7 +309,8 @@ class SparkRunner:
         first_batch, checkpointed = self._position()
 
         def start(one: Input) -> dict[int, int]:
-            routed, read = self._routed_offsets(one), checkpointed.get(one.name, {})
+            routed = self._routed_offsets(one)
+            read = checkpointed.get(one.name, {})
             # Spark has also passed the transaction markers after the last record.
             routed |= {number: max(offset, routed.get(number, 0)) for number, offset in read.items()}
             routed = self._offsets[one.site] = one.resume(self.settings, routed)

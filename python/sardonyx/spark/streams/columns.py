@@ -45,7 +45,8 @@ class StreamColumns:
 
     def for_joins(self) -> WitnessColumns:
         """The columns that joins read. They are reused, because making them takes many calls to the JVM."""
-        session, known = SparkSession.active(), self._for_joins
+        session = SparkSession.active()
+        known = self._for_joins
         if known is None or known[0] is not session or known[1] is not self.named:
             known = self._for_joins = session, self.named, WitnessColumns(*self.named, self._zones)
         return known[2]
@@ -57,7 +58,9 @@ class KafkaColumns(StreamColumns):
     def __init__(self, given: DocumentColumns, joins: JoinSettings, limits: Limits) -> None:
         """The `given` stream and timestamp outrank the headers of a record."""
         super().__init__(given, LocalZones(joins.time_zone))
-        self._given, self._joins, self._limits = given, joins, limits
+        self._given = given
+        self._joins = joins
+        self._limits = limits
         self._reader: tuple[tuple[SparkSession, list[str]], RecordColumns] | None = None
 
     def check(self, frame: DataFrame) -> None:

@@ -122,7 +122,8 @@ def match_each_batch(
         each.attach(spark.readStream.format("kafka").options(**options).load()).start()
     """
     settings = None if write_joined is None else given_joins(joins)
-    limits, typed_fields = given_limits(limits), given_fields(fields)
+    limits = given_limits(limits)
+    typed_fields = given_fields(fields)
     named = DocumentColumns(payload, document_id, stream, timestamp)
     is_kafka = takes_records(payload, document_id)
     times = settings or JoinSettings()
@@ -166,8 +167,11 @@ class EachBatch:
         """With `is_remote`, Spark Connect runs a copy on its server, which leaves its status in the checkpoint."""
         self.checkpoint = checkpoint
         """Where pins and join state are kept."""
-        self._followed, self._columns, self._handler = subscriptions, columns, handler
-        self._rule, self._is_remote = chosen_rule(rule), is_remote
+        self._followed = subscriptions
+        self._columns = columns
+        self._handler = handler
+        self._rule = chosen_rule(rule)
+        self._is_remote = is_remote
         self._joins = StreamJoins(checkpoint, subscriptions.directory, columns, joins, subscriptions.limits, self._rule)
         self.matcher: Matcher | None = None
         """What matched the last batch. On Spark Connect only the server knows."""

@@ -81,7 +81,10 @@ class MatchColumn:
     ) -> None:
         """A pipeline has a `profile`, and collects `findings` on fields, repairs and streams for whole batches."""
         self._columns = columns
-        self.arrival, self.fields, self.profile, self.findings = arrival, fields, profile, findings
+        self.arrival = arrival
+        self.fields = fields
+        self.profile = profile
+        self.findings = findings
         self._made: tuple[tuple[Matcher, SparkSession], DocumentColumns, Column] | None = None
 
     def add_to(self, batch: MicroBatch) -> DataFrame:
@@ -90,7 +93,8 @@ class MatchColumn:
         return arrived.select("*", self._column(batch.matcher)).drop(_PINNED, STATED)
 
     def _column(self, matcher: Matcher) -> Column:
-        key, named = (matcher, SparkSession.active()), self._columns.named
+        key = (matcher, SparkSession.active())
+        named = self._columns.named
         if self._made is None or self._made[0] != key or self._made[1] is not named:
             assert named.payload is not None
             assert named.document_id is not None
@@ -132,7 +136,8 @@ class CallbackHandler(BatchHandler):
             self._call_writers(matched, batch)
         finally:
             matched.unpersist()
-        generation, refused = batch.matcher.generation.number, len(batch.matcher.refused)
+        generation = batch.matcher.generation.number
+        refused = len(batch.matcher.refused)
         duration_s = time.monotonic() - batch.started
         self.on_batch(BatchReport(batch.batch_id, generation, counts, refused, duration_s, dict(batch.joined.stats)))
 

@@ -86,7 +86,8 @@ class IdleTime:
     def note(self, times: JoinTimes | None) -> None:
         """Record the times of the joins after a batch, if known, before Spark commits it."""
         with self._lock:
-            before, had_deadlines = (self._sets, self._lateness_us), self._has_deadlines()
+            before = (self._sets, self._lateness_us)
+            had_deadlines = self._has_deadlines()
             if times is not None:
                 self._sets = {key: (self._seeing(key, times), each.due_us) for key, each in times.items()}
                 self._lateness_us = {key: each.lateness_us for key, each in times.items()}

@@ -111,7 +111,9 @@ class StreamJoins:
         rule: IdRule | None,
     ) -> None:
         """`generations` is the directory of the generations that batches are pinned to."""
-        self._checkpoint, self._columns, self._options = checkpoint, columns, options
+        self._checkpoint = checkpoint
+        self._columns = columns
+        self._options = options
         self._on_driver: BatchJoins | None = None
         self._in_buckets: BucketJoins | None = None
         self._backlog: Backlog | None = None
@@ -119,7 +121,8 @@ class StreamJoins:
         if (settings := options.settings) is not None:
             home = checkpoint.folder
             if checkpoint.joins_on == "executors":
-                ids, earlier = NotificationIds(rule), partial(pinned, generations, home)
+                ids = NotificationIds(rule)
+                earlier = partial(pinned, generations, home)
                 self._in_buckets = BucketJoins(home, settings, limits, ids, checkpoint.allow_state_loss, earlier)
             else:
                 self._on_driver = BatchJoins(generations, home, settings, limits, rule)
@@ -147,7 +150,9 @@ class StreamJoins:
 
     def attach(self, documents: DataFrame) -> DataFrame:
         """The stream with the source of ticks, and with the stateful operator if joins run on the executors."""
-        spark, logs, settings = documents.sparkSession, self._checkpoint.logs, self._options.settings
+        spark = documents.sparkSession
+        logs = self._checkpoint.logs
+        settings = self._options.settings
         is_new = self._checkpoint.last_batch < 0
         if self._in_buckets is not None:
             check_spark(spark, is_new)
@@ -262,7 +267,8 @@ class StreamJoins:
         backlog = self._backlog if index.generation.joins else None
         if backlog is not None:
             timing = self._timing_behind(backlog, batch, None if joins is None else joins.state_bytes)
-        rows, has_arrival = None, self._source is None or self._source.has_arrival
+        rows = None
+        has_arrival = self._source is None or self._source.has_arrival
         # The buckets' operator yields the documents, so it has run before they can be checked. The driver joins after.
         if isinstance(joins, BucketJoins):
             offsets = self._checkpoint.logs.offsets(batch_id)

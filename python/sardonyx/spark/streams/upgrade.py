@@ -120,7 +120,8 @@ def _ends_with_former_batch(home: Folder) -> bool:
 
 def _complete_record(stored: _Stored) -> None:
     """Release 0.1.0 kept no record. It joined on the driver, and 3cc8c1a named its stream in `sardonyx-run.json`."""
-    record, defaults = _record(stored.home), dict[str, Any]()
+    record = _record(stored.home)
+    defaults = dict[str, Any]()
     if pinned_batches(stored.home):
         defaults |= {"joins_on": "driver", "joins_from": 0}
     if not record.get("stream_id") and (named := stored.home.read_json("sardonyx-run.json")) is not None:
@@ -148,7 +149,8 @@ def _date_pins(stored: _Stored) -> None:
 
 def _renew_registration(stored: _Stored) -> None:
     """Release 0.1.0 registered a checkpoint in the directory of generations by its path alone, without its files."""
-    home, users = stored.home, stored.generations / USERS
+    home = stored.home
+    users = stored.generations / USERS
     path = str(home.path.resolve() if isinstance(home, LocalFolder) else home)
     name = f"{hashlib.sha256(path.encode('utf-8', 'surrogatepass')).hexdigest()[:16]}.json"
     if name in users.names():
@@ -159,7 +161,8 @@ def _renew_registration(stored: _Stored) -> None:
 def _upgrade_join_log(stored: _Stored) -> None:
     """Convert the log of the driver's joins. Only a fault in a file that the stream's next start reads stops it."""
     files = StateFiles(stored.home)
-    states, batches = files.states(), files.batches()
+    states = files.states()
+    batches = files.batches()
     spare = [batch_id for batch_id in batches if states and batch_id < states[-1]]
     needed = batches[len(spare) :]
     try:
@@ -208,9 +211,13 @@ def _place_logged_batches(stored: _Stored, files: StateFiles, batches: Sequence[
             )
         try:
             if (saved := files.read_state(batch_id)) is not None:
-                state, since_state, index = saved, [], None
+                state = saved
+                since_state = []
+                index = None
             elif since_state and since_state[-1][1].content_hash != generation.content_hash:
-                state, since_state, index = _state_after(files, state, since_state, stored.limits), [], None
+                state = _state_after(files, state, since_state, stored.limits)
+                since_state = []
+                index = None
             if about["numbering"] < NUMBERING:
                 if index is None:
                     index = load_index(generation, stored.limits)
@@ -303,7 +310,8 @@ def _complete_bucket_records(stored: _Stored) -> None:
     A plan of 0.3.0 or earlier knows a join only by its text, so a rewording would empty its state. A plan of 0.4.0
     lacks the names under which buckets store quiet periods. Planning the same generation again adds both.
     """
-    folder, log = stored.home / buckets.FOLDER, buckets.BatchLog(stored.home, {}, allow_state_loss=False)
+    folder = stored.home / buckets.FOLDER
+    log = buckets.BatchLog(stored.home, {}, allow_state_loss=False)
     renewed: dict[tuple[str, str], str] = {}
     batches = folder.numbers("batch-", ".json")
     for batch_id in batches:
@@ -378,7 +386,8 @@ class SiteInput(NamedTuple):
 
 def is_site_without_record(home: Folder, documents_topic: str) -> bool:
     """Whether release 0.1.0 has used a folder for the site with this topic. It kept only Spark's checkpoint there."""
-    logs, names = SparkLogs(home), set(home.names())
+    logs = SparkLogs(home)
+    names = set(home.names())
     if "sardonyx-site.json" in names:
         return False
     has_indexes = names >= {"here", "wanted"}

@@ -152,7 +152,8 @@ class BucketTask:
         batch = (parcels, number, self.buckets, self.witnesses.arrival_us)
         timing = (self.progress, self.advance_us, self.advances)
         bucket = plan.bucket(settings, *batch, time, segments, *timing, void)
-        has_repeated, warnings = False, Counter[JoinWarning]()
+        has_repeated = False
+        warnings = Counter[JoinWarning]()
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):
             for kind, output in (
                 (UNIQUE, JoinOutput.of(chunk["unique"])),
@@ -277,7 +278,9 @@ def _murmur3(value: int) -> int:
 def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, tuple[pa.Array, bool]]:
     """Return the parcels as one array of bytes, and whether there was a tick; pass other packets on."""
     with tempfile.TemporaryFile(dir=scratch_directory()) as file:
-        parcels, size, has_tick = [], 0, False
+        parcels = []
+        size = 0
+        has_tick = False
         for packet in packets:
             if packet[1] == TICK:
                 has_tick = True
