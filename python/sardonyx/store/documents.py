@@ -87,7 +87,8 @@ _INSERT_ARRAYS = _INSERT.format(
 )
 _INSERT_SLICES = _INSERT.format("""
 SELECT json_extract(value, '$[0]'), ?, json_extract(value, '$[1]'), ?,
-    substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]')), ?, json_extract(value, '$[4]')
+    substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]')),
+    json_extract(value, '$[4]'), json_extract(value, '$[5]')
 FROM json_each(?) WHERE true
 """)
 """SQLite has no arrays, so it gets all payloads as one blob, and the other columns as JSON."""
@@ -246,29 +247,30 @@ def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dic
     """As `_write_objects`."""
     sizes, count = documents.sizes(), len(documents)
     ends = pc.cumulative_sum(sizes)
-    stamped_count = documents.is_stamped.true_count if documents.is_stamped else 0
-    if 0 < stamped_count < count or not ends[-1].as_py():  # SQLite's `substr` makes null of an empty blob
+    if not ends[-1].as_py():  # SQLite's `substr` makes null of an empty blob
         return _write_objects(connection, documents)
     if ends[-1].as_py() > _LARGE_BYTES:  # each statement copies its parameters
         if count == 1:
             return _write_objects(connection, documents)
         return _write_columns(connection, documents[: count // 2]) | _write_columns(connection, documents[count // 2 :])
     stream, received_at = documents.stream or "", as_written(documents.arrival, connection.dialect.name)
-    is_stamped = bool(stamped_count) or None
+    is_stamped = pc.if_else(documents.is_stamped or pa.nulls(count, pa.bool_()), True, None)
     time_forms = documents.time_forms or pa.nulls(count, pa.uint8())
     time_forms = pc.if_else(pc.equal(time_forms, TimeForm.INSTANT), None, time_forms)
     if connection.dialect.name == "postgresql":
         ids, payloads = documents.ids.to_pylist(), documents.payloads.to_pylist()
-        timestamps = replace(
-            documents, is_stamped=None, time_forms=None
-        ).timestamps()  # plain objects are faster to make
-        arrays = (ids, [stream] * count, timestamps, [received_at] * count, payloads, [is_stamped] * count)
+        # Plain datetimes are faster to make.
+        timestamps = replace(documents, is_stamped=None, time_forms=None).timestamps()
+        arrays = (ids, [stream] * count, timestamps, [received_at] * count, payloads, is_stamped.to_pylist())
         return dict(engines.execute(connection, _INSERT_ARRAYS, *arrays, time_forms.to_pylist()).fetchall())
     times, starts = documents.times_us.cast(pa.timestamp("us")).cast(pa.string()), pc.add(pc.subtract(ends, sizes), 1)
-    name, time, start, size, form = map(json_texts, (documents.ids, times, starts, sizes, time_forms.cast(pa.int64())))
-    rows = json_array(concatenated(["[", name, ",", time, ",", start, ",", size, ",", form, "]"])).decode()
+    kinds = (is_stamped.cast(pa.int64()), time_forms.cast(pa.int64()))
+    name, time, start, size, stamped, form = map(json_texts, (documents.ids, times, starts, sizes, *kinds))
+    rows = json_array(
+        concatenated(["[", name, ",", time, ",", start, ",", size, ",", stamped, ",", form, "]"])
+    ).decode()
     payloads = memoryview(joined_bytes(documents.payloads))
-    return dict(engines.execute(connection, _INSERT_SLICES, stream, received_at, payloads, is_stamped, rows).fetchall())
+    return dict(engines.execute(connection, _INSERT_SLICES, stream, received_at, payloads, rows).fetchall())
 
 
 def id_conflict(name: str) -> DeadLetter:

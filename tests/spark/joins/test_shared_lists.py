@@ -1,5 +1,6 @@
 """Joins on Spark store a node once for all lists, and keep the numbers of the lists from one generation to the next."""
 
+import dataclasses
 from datetime import UTC, datetime, timedelta
 from itertools import combinations
 from random import Random
@@ -115,8 +116,10 @@ def log_as_a_release(driver, numbering, monkeypatch):
     with monkeypatch.context() as earlier:
         batches = {batch: files.read_batch(batch) for batch in files.batches()}
         earlier.setattr(state_files, "NUMBERING", numbering)
+        schema = state_files.WITNESSES
+        earlier.setattr(state_files, "WITNESSES", schema.remove(schema.get_field_index("undated")))
         for batch, logged in batches.items():
-            files.write_batch(batch, logged)
+            files.write_batch(batch, dataclasses.replace(logged, witnesses=logged.witnesses.drop_columns("undated")))
     for file in (driver.checkpoint / RECORD, *files.folder.path.glob("placements-*")):
         file.unlink()
 
