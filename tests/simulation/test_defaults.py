@@ -127,15 +127,19 @@ def test_a_table_on_spark(world, spark):
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
 def test_a_stream_on_spark(world, spark, joins_on, tmp_path):
     """Each run reads the documents that have arrived since the run before, so disorder crosses the batches."""
-    from sardonyx.spark import match_each_batch
+    from sardonyx.spark import dead_letter_rows, match_each_batch
+    from sardonyx.spark.joins.buckets.stream import STATE_STORE
+    from tests.spark.spark_support import configured
 
+    if joins_on == "executors" and spark.version < "4":
+        pytest.skip("streams join on the executors from Spark 4.0 on")
     rows = []
 
     def write(frame, _batch_id):
         rows.extend(row.asDict(recursive=True) for row in frame.collect())
 
     def write_errors(frame, batch_id):
-        write(frame.where("error IS NOT NULL"), batch_id)
+        write(dead_letter_rows(frame), batch_id)
 
     write_subscriptions(tmp_path / "joins.yaml", world.queries)
     (inbox := tmp_path / "inbox").mkdir()
@@ -148,5 +152,6 @@ def test_a_stream_on_spark(world, spark, joins_on, tmp_path):
         each = match_each_batch(
             str(tmp_path / "joins.yaml"), str(tmp_path / "state"), write_errors, **COLUMNS, **options
         )
-        each.attach(documents).trigger(availableNow=True).start().awaitTermination()
+        with configured(spark, {**STATE_STORE, "spark.sql.shuffle.partitions": "2"}):
+            each.attach(documents).trigger(availableNow=True).start().awaitTermination()
     ordinary.check(world, outcome_of(rows))
