@@ -6,16 +6,14 @@ SHELL := bash
 VENV := .venv
 BIN := $(VENV)/bin
 # The first of these that is new enough.
-IS_NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
-FOUND = $(shell for each in python3 python3.15 python3.14 python3.13 python3.12 python3.11; do $$each $(IS_NEW_ENOUGH) && echo $$each && exit; done; echo python3)
+IS_NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null
+FOUND = $(shell for each in python3 python3.15; do $$each $(IS_NEW_ENOUGH) && echo $$each && exit; done; echo python3)
 # A build without optimisations, such as pyenv's default, takes half as long again. The system's build of the same
 # version replaces it, if there is one that can create environments.
 UNOPTIMISED := -c 'import sysconfig as s; "--enable-optimizations" in s.get_config_var("CONFIG_ARGS") or print("python" + s.get_python_version())' 2>/dev/null
 PYTHON ?= $(shell found=$(FOUND); system=/usr/bin/$$($$found $(UNOPTIMISED)); $$system -c 'import ensurepip' 2>/dev/null && echo $$system || echo $$found)
 # The search starts several interpreters, so it runs once, and nested calls of make get its result.
 export PYTHON := $(PYTHON)
-# The dependency group of pyproject.toml with a PySpark that runs on this machine's Java.
-SPARK_GROUP := $(shell $(PYTHON) python/sardonyx/system/java.py --group 2>/dev/null)
 # Every install takes the locked versions, also the one that maturin starts.
 LOCKED := PIP_CONSTRAINT=constraints.txt UV_CONSTRAINT=constraints.txt
 # uv installs faster than pip, but does not read pip's configuration. So it is given pip's indexes and certificates.
@@ -57,8 +55,8 @@ RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildca
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/\1\t\2/' | expand -t 14
 
-python: ## check for Python 3.11 or later
-	@$(PYTHON) $(IS_NEW_ENOUGH) || { echo "$(PYTHON) is missing or older than 3.11; install a newer one, or name it with PYTHON=..." >&2; exit 1; }
+python: ## check for Python 3.15 or later
+	@$(PYTHON) $(IS_NEW_ENOUGH) || { echo "$(PYTHON) is missing or older than 3.15; install a newer one, or name it with PYTHON=..." >&2; exit 1; }
 
 # Beside long jobs, make may not go on after a short one until a long one ends. So the short ones are done first.
 $(VENV)/bin/python: | $(if $(OVERLAP),,python)
@@ -93,14 +91,9 @@ $(VENV)/.built: $(VENV)/.tools $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST
 	$(DEVELOP) --skip-install
 	@touch $@
 
-# This file is missing after a change to a Java that needs another PySpark.
-$(VENV)/.group-$(SPARK_GROUP): | $(VENV)/.tools
-	@rm -f $(VENV)/.group-*
-	@touch $@
-
 # The packages of extras are installed without Sardonyx, so they need not wait for the build.
-$(VENV)/.extras: $(VENV)/.tools $(VENV)/.group-$(SPARK_GROUP) pyproject.toml
-	@$(INSTALL) --requirements pyproject.toml --extra spark --extra service --group $(SPARK_GROUP)
+$(VENV)/.extras: $(VENV)/.tools pyproject.toml
+	@$(INSTALL) --requirements pyproject.toml --extra spark --extra service
 	@touch $@
 
 # It is an editable install: a change of Python files needs no reinstall, and a later build replaces the core in place.
@@ -124,13 +117,13 @@ release-core: ## `make install` with the fully optimised core, which benchmarks 
 	@$(MAKE) --no-print-directory PROFILE=release install
 
 lock: $(VENV)/.tools ## update constraints.txt after a change of pyproject.toml; UPGRADE=1 takes the newest versions
-	$(BIN)/uv pip compile pyproject.toml --all-extras --group tools --group wheels --group spark-older-java \
-		--no-emit-package pyspark --universal --python-version 3.11 --no-annotate --quiet \
+	$(BIN)/uv pip compile pyproject.toml --all-extras --group tools \
+		--universal --python-version 3.15 --no-annotate --quiet \
 		--custom-compile-command 'make lock' --output-file constraints.txt $(if $(UPGRADE),--upgrade)
 
 java: python ## check that there are a Java that Spark runs on and a Rust that builds the core
 	@$(PYTHON) python/sardonyx/system/java.py
-	@command -v cargo >/dev/null || { echo 'cargo is missing; install Rust 1.88 or later (rustup.rs)' >&2; exit 1; }
+	@command -v cargo >/dev/null || { echo 'cargo is missing; install Rust 1.100 or later (rustup.rs)' >&2; exit 1; }
 
 # Installs system packages, but only as root on Debian or Ubuntu. Otherwise it says what to install.
 apt = { [ "$$(id -u)" = 0 ] && apt-get update -qq && \
@@ -147,7 +140,7 @@ images: browser install ## take the pictures in docs/images/ again
 	SARDONYX_IMAGES=1 $(PYTEST) tests/console
 
 # The short steps that precede the build.
-PREPARE = $(TOGETHER) --silent $(VENV)/.profile-$(PROFILE) $(VENV)/.group-$(SPARK_GROUP) target/.fetched
+PREPARE = $(TOGETHER) --silent $(VENV)/.profile-$(PROFILE) target/.fetched
 
 # uv writes no bytecode, and Spark's processes would each compile the same modules.
 $(VENV)/.imported: $(VENV)/.extras
@@ -163,7 +156,7 @@ demo: java ## match a week of generated orders against 100,000 subscriptions on 
 PORTABLE := $(if $(filter Linux,$(shell uname -s)),--zig --compatibility manylinux2014)
 
 # The environment to try it in is new, so that the wheel is known to bring or name all that it needs.
-wheel: $(VENV)/.tools ## build the sdist in dist/, and from it a portable wheel for all Pythons from 3.11 on, and try that
+wheel: $(VENV)/.tools ## build the sdist in dist/, and from it a portable wheel for all Pythons from 3.15 on, and try that
 	rm -rf dist
 	@$(if $(PORTABLE),$(INSTALL) ziglang)
 	PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$(CURDIR)/target}" MATURIN_PEP517_ARGS='$(PORTABLE)' \
@@ -210,7 +203,7 @@ test-servers: install browser pgbouncer ## the tests on PostgreSQL, Kafka, messa
 test-spark: install $(SPARK_CLASSES) ## the tests on Spark
 	$(RUN_TIERS)
 
-test-versions: install ## the library's tests on Python 3.11 with the oldest packages, and on the newest Python with the newest
+test-versions: install ## the library's tests with the oldest allowed packages, and with the newest
 	$(RUN_TIERS)
 
 test-alone: install ## the few tests that need an idle machine
@@ -231,7 +224,7 @@ costs: ## record the costs that the last run of each tier has measured; they dec
 
 LIST_SOAK = $(PYTHON) tests/tiers/soak_parts.py
 
-soak: ## the long runs: killed processes, large random comparisons, other Spark versions (hours); soak-NAME runs one part
+soak: ## the long runs: killed processes, large random comparisons (hours); soak-NAME runs one part
 	$(MAKE) --keep-going --no-print-directory $$($(LIST_SOAK))
 
 list-soak: ## list the parts of `make soak`, each of at most 30 minutes on two idle cores
@@ -258,10 +251,9 @@ endurance: release-core ## soak-service-memory for an hour, and soak-volume at 3
 	$(PYTEST) -m soak --soak-part service-memory
 	$(PYTEST) tests/property tests/hostile --hypothesis-profile long --timeout 0
 
-newest: ## `make test-all` with the newest versions that pyproject.toml allows, and the newest PySpark, in .venv-newest
+newest: ## `make test-all` with the newest versions that pyproject.toml allows, in .venv-newest
 	rm -rf .venv-newest $(VENV)/.built # both environments have the same file of the core
 	$(MAKE) install VENV=.venv-newest LOCKED=
-	.venv-newest/bin/python -m pip install --quiet --upgrade 'pyspark[connect]<5'
 	$(MAKE) test-all VENV=.venv-newest LOCKED=
 
 lint: $(VENV)/.developing ## formatting and lints of Python, the import layers, and the use of Spark's private members

@@ -39,7 +39,7 @@ class _Backlog(Source):
     def __init__(self, documents: Iterator[Document]) -> None:
         self._documents = documents
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         while True:
             yield MessageBatch(documents := list(islice(self._documents, 100)))
             await asyncio.sleep(0 if documents else 0.2)

@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from itertools import zip_longest
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from sardonyx._core import BUILD
 
@@ -38,7 +38,6 @@ __all__ = [
     "write",
 ]
 
-Key = TypeVar("Key")
 
 _MARKERS = "os^Dv<>"
 
@@ -107,7 +106,7 @@ def in_turns_ms(works: Sequence[Callable[[], object]], rounds: int, per: int = 1
     return times
 
 
-def cpu_ms_in_turns(works: Mapping[Key, Callable[[], object]], rounds: int, per: int = 1) -> dict[Key, float]:
+def cpu_ms_in_turns[Key](works: Mapping[Key, Callable[[], object]], rounds: int, per: int = 1) -> dict[Key, float]:
     """The median CPU time of each work, in milliseconds per item. In each round, every work runs once."""
     times: dict[Key, list[float]] = {name: [] for name in works}
     for _ in range(rounds):

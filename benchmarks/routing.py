@@ -94,7 +94,7 @@ def main_experiment(
         matches = [list(map(int, ids)) for ids in broker.match_batch(documents).ids()]
         visited = partitions.visited(documents)
         needed = [{by_values[query] for query in found} for found in matches]
-        if not all(map(set.issubset, needed, visited)):
+        if not all(map(set.issubset, needed, visited, strict=False)):
             raise AssertionError("a message does not visit the partition of a query that it matches")
         curves = {
             "random, with a match": [{at_random[query] for query in found} for found in matches],

@@ -49,7 +49,7 @@ class Attribute:
 Definition = Alias | Foreign | ModuleType | type
 
 
-def assignments(body: list[ast.stmt]) -> Iterator[tuple[str, ast.Assign | ast.AnnAssign, str]]:
+def assignments(body: list[ast.stmt]) -> Iterator[tuple[str, ast.Assign | ast.AnnAssign | ast.TypeAlias, str]]:
     """The target of each assignment in a block, the statement, and the docstring that follows it."""
     for statement, following in zip(body, [*body[1:], None], strict=True):
         match following:
@@ -58,7 +58,7 @@ def assignments(body: list[ast.stmt]) -> Iterator[tuple[str, ast.Assign | ast.An
             case _:
                 description = ""
         match statement:
-            case ast.Assign(targets=[target]) | ast.AnnAssign(target=target):
+            case ast.Assign(targets=[target]) | ast.AnnAssign(target=target) | ast.TypeAlias(name=target):
                 yield ast.unparse(target), statement, description
 
 

@@ -8,7 +8,7 @@ A single payload may be of a subclass of `bytes` or `str` whose attribute `tree`
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, Self, TypeAlias, TypedDict, final, type_check_only
+from typing import Any, Literal, Self, TypedDict, final, type_check_only
 
 from _typeshed import SupportsRead
 
@@ -80,9 +80,9 @@ __all__ = [
 __version__: str
 BUILD: Literal["release", "quick", "development"]
 
-Matcher: TypeAlias = Literal["inverted", "xpush", "naive"]
-Strategy: TypeAlias = Literal["naive", "F", "FW", "FWR", "shared"]
-Schema: TypeAlias = tuple[Mapping[str, Sequence[str]], Sequence[Sequence[str]]]
+type Matcher = Literal["inverted", "xpush", "naive"]
+type Strategy = Literal["naive", "F", "FW", "FWR", "shared"]
+type Schema = tuple[Mapping[str, Sequence[str]], Sequence[Sequence[str]]]
 """Of a DTD: the elements that each element may contain, and chains of siblings in their order."""
 
 @type_check_only

@@ -124,7 +124,7 @@ def test_batches_give_the_answers_of_the_correct_documents(with_join, as_type):
             broker.register("pair", "/v[n->a] JOIN{a = b, 1 h} /v[n->b]", language="xscl")
         payloads = [as_type(text) for text in ("<v><n>1</n></v>", f"<v><n>{name}</n></v>", "<v>")]
         for ids in ("abc", "def"):
-            report = broker.publish_many(map(Document, ids, payloads, [None] * 3, TIMES), together=True)
+            report = broker.publish_many(map(Document, ids, payloads, [None] * 3, TIMES, strict=False), together=True)
             tables = broker.publish_batch(
                 pa.table({"document_id": list(ids.upper()), "payload": payloads, "timestamp": TIMES})
             )

@@ -389,7 +389,7 @@ def test_reducer() -> None:
     def fails(one: Scenario) -> bool:
         try:
             told = join_runs.expected(one).told
-        except (StopIteration, KeyError):
+        except StopIteration, KeyError:
             return False
         return any(len(documents) == 2 for counter in told for _, documents, _ in counter)
 

@@ -46,7 +46,7 @@ def work(broker: Broker) -> int:
     ],
 )
 def test_aggregates_are_exact(having: str, values: tuple[object, ...], total: str) -> None:
-    (found,) = notified(f"{READING} GROUP{{h, INF}} HAVING {having}", map(reading, range(9), values))
+    (found,) = notified(f"{READING} GROUP{{h, INF}} HAVING {having}", map(reading, range(9), values, strict=False))
     assert found.result == f'<result><key name="h">A</key><total>{total}</total></result>'
     assert (found.key, found.documents) == (("A",), (f"A{len(values) - 1}",))
 
@@ -221,7 +221,7 @@ def test_single_edits_reach_the_index() -> None:
 def test_extremes_of_a_long_window_equal_a_scan() -> None:
     values = [(n * 7919) % 1009 for n in range(1500)]
     query = f"SELECT <r>{{$min, $max}}</r> FROM {READING} GROUP{{h, 299 s}} HAVING count() < 300 and max(v) >= 0"
-    found = notified(query, map(reading, range(1500), values), until=1499)
+    found = notified(query, map(reading, range(1500), values, strict=False), until=1499)
     # Each second, the count falls to 299 as the oldest value leaves.
     windows = (values[end - 298 : end + 1] for end in range(299, 1499))
     assert [each.result for each in found] == [f"<r>{min(own)} {max(own)}</r>" for own in windows]
@@ -485,7 +485,7 @@ def test_skipped_departures_hide_no_crossing_of_a_long_window(seed: int, tmp_pat
         found, added = [], rule()
         for broker, step in zip(brokers, (1, 70), strict=True):
             broker.register(f"since {second}", added, language="xscl")
-            reports = [broker.publish_many(map(reading, seconds, values))]
+            reports = [broker.publish_many(map(reading, seconds, values, strict=False))]
             reports += [broker.advance(at(second + ahead)) for ahead in range(step, 71, step)]
             found.append(sorted((each.notification_id, each.result) for report in reports for each in report))
             broker.save_state(tmp_path / "state")

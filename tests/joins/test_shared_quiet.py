@@ -70,7 +70,7 @@ def test_a_long_reply_is_not_compared_with_each_group() -> None:
 def test_narrow_bands_notify_once_although_their_timeline_overflows() -> None:
     broker = broker_with(*(f"/r[@v >= {n}][@v < {n + 1}][@host->h] QUIET{{h, 1 d}}" for n in range(400)))
     values = Random(0).choices(range(400), k=2000)
-    found = [*broker.publish_many(map(reading, range(2000), values)), *broker.advance(at(2000))]
+    found = [*broker.publish_many(map(reading, range(2000), values, strict=False)), *broker.advance(at(2000))]
     expected = Counter((f"q{value}", f"A{values.index(value)}") for value in set(values))
     assert Counter((result.subscription_id, result.document_id) for result in found) == expected
     assert broker.stats()["join_state_quiet_periods"] > 1
@@ -79,7 +79,7 @@ def test_narrow_bands_notify_once_although_their_timeline_overflows() -> None:
 def test_a_suppressed_pair_in_a_narrow_band_does_not_scan_the_timeline() -> None:
     rule = "/r[@host->a][@v->p] FOLLOWED BY{{a = b WHERE q - p > {} and q - p < {}, 1 min}} /r[@host->b][@v->q]"
     broker = broker_with(*(rule.format(n, n + 2) + " QUIET{a, 1 d}" for n in range(600)))
-    readings = list(map(reading, range(300), Random(0).choices(range(1000), k=300)))
+    readings = list(map(reading, range(300), Random(0).choices(range(1000), k=300), strict=False))
     broker.publish_many(readings[:200])
     before = broker.stats()["join_work"]
     broker.publish_many(readings[200:])

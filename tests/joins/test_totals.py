@@ -345,7 +345,7 @@ def test_a_long_series_with_many_windows_gives_each_crossing(aggregate: str) -> 
             (f"s{n}", total(f"{aggregate} >= {least}", f"{window} s")) for n, (_, window, least) in enumerate(asked)
         ]
         broker.register_many((*query, "xscl") for query, one in zip(queries, asked, strict=True) if one[0] == start)
-        reports.append(broker.publish_many(map(event, seconds[start:end], values[start:end])))
+        reports.append(broker.publish_many(map(event, seconds[start:end], values[start:end], strict=False)))
         reports.append(broker.advance(at(seconds[end - 1] + 1)))
     assert sum(map(len, reports)) > 50
     for number, (since, window, least) in enumerate(asked):

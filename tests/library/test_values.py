@@ -163,8 +163,8 @@ def test_a_dict_needs_json_and_may_hold_dates_and_decimals():
 PAYLOADS = ["<order id='7'/>", "<shipment order='7'/>", "<order"]
 COLUMNS = {"document_id": ["o", "s", "bad"], "payload": PAYLOADS, "stream": ["shop", None, None]}
 BATCHES = {
-    "documents": lambda: list(map(Document, *COLUMNS.values())),
-    "iterator": lambda: map(Document, *COLUMNS.values()),
+    "documents": lambda: list(map(Document, *COLUMNS.values(), strict=False)),
+    "iterator": lambda: map(Document, *COLUMNS.values(), strict=False),
     "dict": lambda: COLUMNS,
     "table": lambda: pa.table(COLUMNS),
     "record batch": lambda: pa.record_batch(COLUMNS),
@@ -201,7 +201,7 @@ def test_objects_and_a_table_give_equal_tables():
     columns = {**COLUMNS, "timestamp": [START + timedelta(hours=hours) for hours in (0, 30, 31)]}
     unshipped = SHIPPED.replace("FOLLOWED", "NOT FOLLOWED") + " PUBLISH late"
     subscriptions = [("copy", "<c>{/*}</c>", "xquery"), ("unshipped", unshipped, "xscl")]
-    inputs = (pa.table(columns), map(Document, *columns.values()))
+    inputs = (pa.table(columns), map(Document, *columns.values(), strict=False))
     first, second = (Broker.open(subscriptions).publish_batch(each) for each in inputs)
     assert (first.notifications.num_rows, first.derived.num_rows) == (4, 1)
     for name in ("notifications", "dead_letters", "derived"):

@@ -84,7 +84,7 @@ def test_writers_share_the_strikes_of_a_subscription_until_it_changes(rig, quota
     rig.subscribe("s", f"/old{query}", "shop", owner=acme)
     assert [is_suspended_after(writers[0], name, "old") for name in "ab"] == [False, False]
     rig.subscribe("s", f"/new{query}", "shop", owner=acme)
-    assert list(map(is_suspended_after, writers, "cde")) == [False, False, True]
+    assert list(map(is_suspended_after, writers, "cde", strict=False)) == [False, False, True]
 
 
 def test_a_suspension_in_a_lost_attempt_takes_no_earlier_notification(rig):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 import yaml
 
@@ -15,8 +14,6 @@ from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
 from tests.routing.kafka_sites import Sites
 from tests.support.kafka_acls import USUAL, documented_acls
-
-_Runner = TypeVar("_Runner", Worker, ShardWorker)
 
 
 def set_shards(sites: Sites, site: str, shards: int | None) -> SiteSettings:
@@ -31,7 +28,7 @@ def set_shards(sites: Sites, site: str, shards: int | None) -> SiteSettings:
 
 
 @contextlib.contextmanager
-def running(runner: _Runner) -> Iterator[_Runner]:
+def running[Runner: (Worker, ShardWorker)](runner: Runner) -> Iterator[Runner]:
     """A runner on a thread; its error is raised at the end."""
     with ThreadPoolExecutor(1) as pool:
         outcome = pool.submit(runner.run)

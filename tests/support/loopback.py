@@ -25,7 +25,7 @@ def _literal(host):
     except ValueError:
         try:
             return ipaddress.IPv4Address(socket.inet_aton(host))  # such as 127.1
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
     return getattr(address, "ipv4_mapped", None) or address
 

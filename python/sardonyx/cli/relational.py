@@ -105,7 +105,7 @@ def _tell(letters: list[DeadLetter]) -> None:
 def _delay(_context: click.Context, parameter: click.Parameter, seconds: float | None) -> timedelta | None:
     try:
         return None if seconds is None else timedelta(seconds=seconds)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise click.BadParameter(f"{seconds} is not a valid number of seconds", param=parameter) from None
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeAlias, TypeGuard
+from typing import Any, TypeGuard
 
 import pyarrow as pa
 
@@ -14,7 +14,7 @@ from sardonyx.model import is_unicode
 
 __all__ = ["MOST_LEVELS", "PATH_KEY", "Field", "FieldSpec", "as_list", "declared", "each_field", "is_numbering"]
 
-FieldSpec: TypeAlias = str | Sequence[str] | Mapping[str, Any]
+type FieldSpec = str | Sequence[str] | Mapping[str, Any]
 """A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `text`,
 `format`, `time_zone` and `decimal_mark`; a mapping with `fields`, and `path` (a struct) or `each` (an array of
 structs); or a mapping with the `type` `rescued`, and optionally `ignore`."""

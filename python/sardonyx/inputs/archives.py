@@ -9,7 +9,7 @@ import zipfile
 import zlib
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import IO, Any, TypeAlias
+from typing import IO, Any
 
 from sardonyx.errors import LimitError
 from sardonyx.inputs.compression import decompress
@@ -17,7 +17,7 @@ from sardonyx.inputs.streams import CHUNK_BYTES, Budget, NoXmlError, Stream, chu
 
 __all__ = ["Entry", "tar_entries", "zip_entries"]
 
-Entry: TypeAlias = tuple[str, Stream | None]
+type Entry = tuple[str, Stream | None]
 """A path and its content, which is valid until the next entry. Links and devices have none; folders are left out."""
 
 _HEADER_BYTES = 1024 * 1024

@@ -55,7 +55,7 @@ def codec_of(label: str) -> str | None:
     try:
         name = codecs.lookup(_ALIASES.get(label, label)).name
         "<".encode(name)  # refuses codecs that are not text encodings
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return None
     return None if name in _NOT_CHARSETS else _SUPERSETS.get(name, name)
 
@@ -69,7 +69,7 @@ def header_codec(content_type: str | None) -> str | None:
     header["Content-Type"] = content_type[:_HEAD_BYTES]
     try:
         return codec_of(header.get_content_charset(""))
-    except (TypeError, ValueError):  # from malformed parameters of RFC 2231
+    except TypeError, ValueError:  # from malformed parameters of RFC 2231
         return None
 
 

@@ -11,7 +11,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from types import SimpleNamespace
-from typing import IO, TypeAlias, cast
+from typing import IO, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -41,7 +41,7 @@ from sardonyx.settings import Limits
 
 __all__ = ["WITH_ANCESTORS", "FileReader", "Item", "Source", "check_record"]
 
-Source: TypeAlias = str | os.PathLike[str] | bytes | IO[bytes]
+type Source = str | os.PathLike[str] | bytes | IO[bytes]
 
 WITH_ANCESTORS = " with ancestors"
 """Ends a pattern whose records stay inside the tags of their ancestors."""

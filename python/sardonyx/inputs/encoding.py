@@ -108,5 +108,5 @@ def as_text(payload: bytes) -> str:
         name = "utf-16-le" if payload[0] else "utf-16-be"
     try:
         return payload.decode(name, "replace")
-    except (LookupError, UnicodeError):  # Python knows some that replace nothing, such as idna
+    except LookupError, UnicodeError:  # Python knows some that replace nothing, such as idna
         return payload.decode("utf-8", "replace")

@@ -8,7 +8,7 @@ from collections.abc import Generator, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import chain, pairwise
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -23,7 +23,6 @@ __all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches"
 
 DOCUMENTS = 256
 """How many documents a batch of objects has."""
-_Run = TypeVar("_Run", Dump, Rows)
 _BATCH_BYTES = 32 * 1024 * 1024
 _FEW_RECORDS = 64
 """A shorter run of records shares a batch with its neighbours, because each batch has a fixed cost."""
@@ -87,10 +86,10 @@ class ListBatch:
 
 
 @dataclass(frozen=True, slots=True)
-class _ArrowBatch(Generic[_Run]):
+class _ArrowBatch[ArrowRun: (Dump, Rows)]:
     """A run that stays in Arrow, with the methods of `ListBatch`. Only `__getitem__` makes an object of a row."""
 
-    run: _Run
+    run: ArrowRun
 
     def __len__(self) -> int:
         """How many rows it has."""
@@ -245,7 +244,7 @@ def batches(runs: Iterable[Run], *, are_even: bool = False, with_pauses: bool = 
         yield ListBatch(waiting)
 
 
-def read_ahead(given: Iterator[Batch], stop: threading.Event) -> Generator[Batch, None, None]:
+def read_ahead(given: Iterator[Batch], stop: threading.Event) -> Generator[Batch]:
     """The same batches; another thread reads each while the batch before is matched.
 
     Closing the iterator sets `stop`, which `read_runs` obeys, and waits for that thread. So reading must not block.

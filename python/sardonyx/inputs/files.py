@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 from itertools import takewhile
-from typing import IO, TypeAlias, cast
+from typing import IO, cast
 
 from sardonyx.errors import MissingPayloadError
 from sardonyx.inputs import rows
@@ -41,9 +41,9 @@ __all__ = [
     "without_repeats",
 ]
 
-Paths: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
-Warn: TypeAlias = Callable[[str], None]
-Run: TypeAlias = Document | DeadLetter | Dump | rows.Rows
+type Paths = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
+type Warn = Callable[[str], None]
+type Run = Document | DeadLetter | Dump | rows.Rows
 """A document, or many that stay in Arrow."""
 
 MARKERS = r"_SUCCESS|_(?:common_)?metadata|_(?:started|committed)_\w+|[^/]*_\$folder\$"

@@ -10,7 +10,7 @@ import codecs
 import json
 import re
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import pyarrow as pa
 
@@ -24,7 +24,7 @@ __all__ = ["JSON_IS_OFF", "Located", "begins_like_json", "is_commented_json", "j
 JSON_IS_OFF = "JSON, which is read only with limits.json_documents"
 """Completes a message that begins with "it is"."""
 
-Located: TypeAlias = tuple[pa.BinaryArray, pa.Array] | tuple[DocumentError, int]
+type Located = tuple[pa.BinaryArray, pa.Array] | tuple[DocumentError, int]
 """Records with their offsets in the file as UTF-8, or the error and the offset of one record."""
 
 _STRING = rb'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+"'
@@ -116,7 +116,7 @@ def _shows_lines(head: bytes) -> bool:
     """Whether the first bytes of a pipe show JSON Lines. A first line that is a whole value has the effect of two."""
     try:
         json.loads(head.lstrip().partition(b"\n")[0])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _TWO_LINES.search(head) is not None
     return True
 
@@ -187,7 +187,7 @@ class _Splitter:
                     yield from self._taken() if self._run.size >= run_bytes else ()
                 else:
                     yield from (*self._taken(), None if found is None else (found, self._value_offset))
-        except (DocumentError, OSError):
+        except DocumentError, OSError:
             yield from self._taken()
             raise
         yield from self._taken()

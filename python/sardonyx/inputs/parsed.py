@@ -8,7 +8,7 @@ tree wherever it would give the same result by parsing, and parses otherwise.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from sardonyx import _core
 from sardonyx.inputs.trimmed import Trimmed
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
 __all__ = ["PARSED", "parse_batch", "parsed", "trees_of", "with_tree"]
 
-_Payload = TypeVar("_Payload", bound=bytes | str)
 Contents = tuple[object, list[bytes]]
 """How an envelope was last unwrapped, and its documents. The attribute is missing until then."""
 
@@ -54,7 +53,7 @@ PARSED = (_ParsedBytes, _ParsedRecord, _ParsedText)
 """The types of payloads that carry a tree, or the error that parsing gave."""
 
 
-def parsed(payload: _Payload, limits: Limits | None = None) -> _Payload:
+def parsed[Payload: bytes | str](payload: Payload, limits: Limits | None = None) -> Payload:
     """An equal payload that carries its tree, for profiles and for brokers with these limits. Thread-safe.
 
     Raises nothing: a malformed document is reported to whoever asks about it. The payload itself is returned if it
@@ -79,7 +78,7 @@ def parse_batch(payloads: pa.Array, limits: Limits) -> list[_core.Tree | None]:
     return _parser(limits).parse_batch(payloads)
 
 
-def with_tree(payload: _Payload, tree: _core.Tree | None) -> _Payload:
+def with_tree[Payload: bytes | str](payload: Payload, tree: _core.Tree | None) -> Payload:
     """An equal payload that carries the tree which the core has made of it."""
     if tree is None:
         return payload

@@ -163,7 +163,7 @@ def _pipe_descriptor(file: IO[bytes]) -> int | None:
     try:
         descriptor = file.fileno()
         return None if stat.S_ISREG(os.fstat(descriptor).st_mode) else descriptor
-    except (AttributeError, NotImplementedError, OSError, ValueError):
+    except AttributeError, NotImplementedError, OSError, ValueError:
         return None
 
 

@@ -327,7 +327,7 @@ def _gathered(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             if size >= _RUN_BYTES or len(waiting) * _ROWS >= _RUN_ROWS:
                 yield from _combined(waiting)
                 waiting, size = [], 0
-    except (OSError, pa.ArrowException):
+    except OSError, pa.ArrowException:
         yield from _combined(waiting)
         raise
     yield from _combined(waiting)

@@ -139,7 +139,7 @@ def format_errors(name: str) -> Iterator[None]:
         raise unreadable(f"the {name} data is truncated") from None
     except (NotImplementedError, ImportError) as error:
         raise unreadable(f"the {name} data cannot be read by this Python: {error}") from None
-    except (DocumentError, MemoryError, NoXmlError):
+    except DocumentError, MemoryError, NoXmlError:
         raise
     except Exception as error:  # besides their own errors, they raise `IndexError`, `struct.error` and many others
         if isinstance(error, OSError) and error.errno not in (None, errno.EINVAL):  # EINVAL: a seek to a corrupt offset

@@ -10,7 +10,7 @@ import io
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice, pairwise
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -19,8 +19,6 @@ from sardonyx import _core
 from sardonyx.errors import DocumentError
 
 __all__ = ["Origins", "Trimmed", "forms", "record_payloads", "untrimmed", "with_origins"]
-
-_Payload = TypeVar("_Payload", bound=bytes | str | None)
 
 
 class Trimmed(bytes):
@@ -33,7 +31,7 @@ class Trimmed(bytes):
         return bytes, (bytes(self),)
 
 
-def untrimmed(payload: _Payload) -> _Payload | bytes:
+def untrimmed[Payload: bytes | str | None](payload: Payload) -> Payload | bytes:
     """A trimmed record with the whole DOCTYPE of its file; any other payload itself."""
     if not isinstance(payload, Trimmed):
         return payload

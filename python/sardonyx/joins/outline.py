@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from sardonyx import _core
 
 __all__ = ["Block", "Formula", "JoinOutline", "Node", "outline_of"]
 
-Formula: TypeAlias = "int | tuple[Literal['and', 'or'], list[Formula]]"
+type Formula = "int | tuple[Literal['and', 'or'], list[Formula]]"
 """The place of a comparison, or a word with the formulas that it joins."""
 
 

@@ -12,7 +12,7 @@ import json
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -54,9 +54,6 @@ class _Engine(Protocol):
     def restore(self, saved: bytes) -> tuple[list[str], list[str]]: ...
 
 
-_E = TypeVar("_E", bound=_Engine)
-
-
 class Settled(NamedTuple):
     """The results of a rebuilt join that notify nobody, and those that missing documents make uncertain."""
 
@@ -72,10 +69,10 @@ class Settled(NamedTuple):
 
 
 @dataclass(slots=True)
-class RebuiltState(Generic[_E]):
+class RebuiltState[E: _Engine]:
     """An engine with the rebuilt joins, and with the joins that publish their input streams."""
 
-    engine: _E
+    engine: E
     joins: Mapping[str, Settled]
     """The joins for which this state answers. The mapping is replaced whole, since other threads read it."""
     reach_us: int
@@ -230,7 +227,7 @@ def add_publishers(index: _core.Index, target: _core.Index, names: Collection[st
     return found
 
 
-def pack(main: bytes, states: Sequence[RebuiltState[_E]]) -> bytes:
+def pack[E: _Engine](main: bytes, states: Sequence[RebuiltState[E]]) -> bytes:
     """The saved state of a main engine together with its rebuilt states."""
     saved = [state.engine.save() for state in states]
     fields = attrgetter("joins", "reach_us", "replayed_us", "until_us", "ended_us", "answered_us")
@@ -249,7 +246,9 @@ def main_part(saved: bytes) -> bytes:
         raise IndexFormatError(f"the saved state of joins is damaged: {error}") from error
 
 
-def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], _E]) -> tuple[bytes, list[RebuiltState[_E]]]:
+def unpack[E: _Engine](
+    saved: bytes, index: _core.Index, new_engine: Callable[[], E]
+) -> tuple[bytes, list[RebuiltState[E]]]:
     """The inverse of `pack`, for the joins of `index` that have not changed. Raises `IndexFormatError`."""
     if saved[: len(_MAGIC)] != _MAGIC:
         return saved, []

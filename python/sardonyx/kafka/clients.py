@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from operator import methodcaller
-from typing import Any, TypeVar
+from typing import Any
 
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.kafka import oauth
@@ -144,8 +144,6 @@ FENCED = (KafkaError._FENCED, KafkaError._FATAL, KafkaError.PRODUCER_FENCED, Kaf
 
 _ABORT_STEP_S = 0.5
 
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 
 _NO_ANSWER = (KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
 
@@ -316,7 +314,7 @@ def _new_admin(cluster: Mapping[str, Any]) -> AdminClient:
     return AdminClient(settings | own, logger=LOG)
 
 
-def concurrently(call: Callable[[_Item], _Result], items: Iterable[_Item]) -> list[_Result]:
+def concurrently[Item, Result](call: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
     """`map` on several threads, for calls that mostly wait for Kafka."""
     with ThreadPoolExecutor(16) as pool:
         return list(pool.map(call, items))
@@ -515,7 +513,7 @@ def received(message: Message, neighbour: str | None = None) -> Received:
     _, sent_ms = message.timestamp()
     try:
         headers = _headers_of(message)
-    except (SystemError, UnicodeDecodeError):  # the binding wraps the second in the first; brokers accept any name
+    except SystemError, UnicodeDecodeError:  # the binding wraps the second in the first; brokers accept any name
         headers = UNREADABLE
     return Received(message.key(), message.value(), headers, partition, offset, sent_ms * 1000, neighbour)
 

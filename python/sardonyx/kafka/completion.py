@@ -51,5 +51,5 @@ class Completion(NamedTuple):
             said = json.loads((metadata or "").removesuffix("\0"))
             until = None if said["until_us"] is None else from_microseconds(int(said["until_us"]))
             return cls(offset, until, float(said["interval_seconds"]), str(said["producer"]))
-        except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
+        except ValueError, LookupError, TypeError, OverflowError, RecursionError:
             return None

@@ -9,15 +9,12 @@ and reports the time once it has reached the sample.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Generic, TypeVar
 
 __all__ = ["LONG_TRANSACTION_SECONDS", "HighWatermarks", "long_transaction_warning"]
 
 LONG_TRANSACTION_SECONDS = 300.0
 """The user is told of a transaction that has hidden records for this long."""
 _MOST_SAMPLES = 128
-
-_Partition = TypeVar("_Partition")
 
 
 def long_transaction_warning(topic: str) -> str:
@@ -28,7 +25,7 @@ def long_transaction_warning(topic: str) -> str:
     )
 
 
-class HighWatermarks(Generic[_Partition]):
+class HighWatermarks[Partition]:
     """Samples of the ends of some partitions, each with a time in microseconds. Not thread-safe.
 
     >>> ends = HighWatermarks([(100, {0: 5}), (200, {0: 9})])
@@ -36,17 +33,17 @@ class HighWatermarks(Generic[_Partition]):
     [None, 100, None, 200]
     """
 
-    def __init__(self, samples: Iterable[tuple[int, Mapping[_Partition, int]]] = ()) -> None:
+    def __init__(self, samples: Iterable[tuple[int, Mapping[Partition, int]]] = ()) -> None:
         self.samples = list(samples)
         """The samples that the reader has not reached yet, oldest first."""
 
-    def add(self, time_us: int, ends: Mapping[_Partition, int]) -> None:
+    def add(self, time_us: int, ends: Mapping[Partition, int]) -> None:
         """Add a sample: all records that Kafka had acknowledged at `time_us` are before `ends`."""
         if len(self.samples) >= _MOST_SAMPLES:
             del self.samples[1::2]  # dropping the oldest sample would stop the time of a reader that lags
         self.samples.append((time_us, ends))
 
-    def reached(self, offsets: Mapping[_Partition, int]) -> int | None:
+    def reached(self, offsets: Mapping[Partition, int]) -> int | None:
         """The time of the newest sample that a reader at `offsets` has reached; None if it has reached no new one.
 
         The offsets must be past the aborted records and transaction markers that the reader has skipped.
@@ -58,7 +55,7 @@ class HighWatermarks(Generic[_Partition]):
                 return time_us
         return None
 
-    def overdue(self, offsets: Mapping[_Partition, int], now_us: int) -> set[_Partition]:
+    def overdue(self, offsets: Mapping[Partition, int], now_us: int) -> set[Partition]:
         """The partitions that are still behind a sample from more than `LONG_TRANSACTION_SECONDS` ago."""
         if not self.samples or now_us - self.samples[0][0] <= LONG_TRANSACTION_SECONDS * 1e6:
             return set()

@@ -11,7 +11,7 @@ import os
 import threading
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 __all__ = ["IdleClients"]
 
@@ -19,22 +19,21 @@ _IDLE_SECONDS = 3600.0
 """The usual lifetime of a token: a client that is unused for longer costs more tokens than a new one."""
 _SWEEP_SECONDS = 60.0
 
-_Client = TypeVar("_Client")
 _Key = tuple[int, str]
 
 
-class IdleClients(Generic[_Client]):
+class IdleClients[Client]:
     """The unused clients of this process, by their settings. Thread-safe."""
 
-    def __init__(self, close: Callable[[_Client], object], idle_seconds: float | None = None) -> None:
+    def __init__(self, close: Callable[[Client], object], idle_seconds: float | None = None) -> None:
         """`close` gets each client that has been unused for `idle_seconds` (default: an hour), and the rest at exit."""
         self._close, self._idle_seconds = close, idle_seconds or _IDLE_SECONDS
         self._lock = threading.Lock()
-        self._idle: list[tuple[_Key, _Client, float]] = []
+        self._idle: list[tuple[_Key, Client, float]] = []
         self._sweeper: threading.Thread | None = None
         atexit.register(self.close_unused, 0.0)
 
-    def take(self, settings: Mapping[str, Any]) -> _Client | None:
+    def take(self, settings: Mapping[str, Any]) -> Client | None:
         """Remove and return the most recently used client with these settings, if there is one."""
         key = _key(settings)
         with self._lock:
@@ -43,7 +42,7 @@ class IdleClients(Generic[_Client]):
                     return self._idle.pop(position)[1]
         return None
 
-    def keep(self, settings: Mapping[str, Any], client: _Client) -> None:
+    def keep(self, settings: Mapping[str, Any], client: Client) -> None:
         """Keep a client for a later `take`."""
         with self._lock:
             self._idle.append((_key(settings), client, time.monotonic()))

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from sardonyx.inputs.batch import as_batch
 from sardonyx.model import DeadLetter, Document
@@ -29,7 +28,6 @@ from sardonyx.store.matching import Matches
 
 __all__ = ["PROFILE_DATE", "apply_clocks", "arrival_setting", "has_business_dates", "with_clock_advice", "with_clocks"]
 
-_S = TypeVar("_S", bound=PublishingSettings)
 PROFILE_DATE = "That timestamp is the date that the profile finds in the document"
 """Begins the advice that `with_clock_advice` adds to a dead letter."""
 _UNTIMELY = ("late_document", "future_timestamp")
@@ -42,7 +40,7 @@ def has_business_dates(profile: str | None) -> bool:
     return profile is not None and Profile.load(profile).time_is_business_date
 
 
-def with_clocks(settings: _S, store: Store) -> _S:
+def with_clocks[S: PublishingSettings](settings: S, store: Store) -> S:
     """The settings with a clock for each of their streams. It also decides the clocks of the stored streams."""
     declared = settings.broker.joins.timestamps or ()
     stated: dict[str, stream_clocks.Clock | None] = {

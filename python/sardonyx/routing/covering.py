@@ -14,7 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import accumulate, count, islice, pairwise, product
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
@@ -26,7 +26,6 @@ from sardonyx.settings import Limits
 
 __all__ = ["Coverers", "Shape", "shapes_of"]
 
-T = TypeVar("T")
 
 _BUCKET = 8
 """Coverers that are kept for one condition, which bounds the tests for a new query."""
@@ -253,7 +252,7 @@ def _offsets(groups: Iterable[int], number: int) -> list[int]:
     return [0, *accumulate(sizes)]
 
 
-class Coverers(Generic[T]):
+class Coverers[T]:
     """An index of queries that may cover others; each is kept under one of its conditions, if there is room."""
 
     def __init__(self) -> None:

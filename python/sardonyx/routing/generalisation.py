@@ -14,14 +14,12 @@ from collections.abc import Iterable
 from functools import reduce
 from itertools import chain, count
 from operator import or_
-from typing import TypeVar
 
 from sardonyx.routing.conjuncts import Conjunct, conjuncts_of, filter_of
 from sardonyx.routing.parts import needed, read_needs
 
 __all__ = ["Generaliser", "Query"]
 
-T = TypeVar("T")
 
 _AT_ONCE = 20_000
 """Queries that are taken apart together."""
@@ -166,7 +164,7 @@ def _lines(query: Query) -> Iterable[str | None]:
     return (None,) if lines is None else lines
 
 
-def _count(counts: Counter[T], keys: Iterable[T], by: int) -> None:
+def _count[T](counts: Counter[T], keys: Iterable[T], by: int) -> None:
     for key in keys:
         if total := counts.get(key, 0) + by:
             counts[key] = total

@@ -79,7 +79,7 @@ class Heartbeat:
             lagging = {site: _numbers(offsets) for site, offsets in given["lagging"].items()}
             more = _numbers(given["generations"]), str(given["topic_id"]), given["on_spark"] is True
             return cls(float(given["time"]), str(given["links"]), marks, lagging, *more)
-        except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+        except ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError:
             return None
 
     def received_at(self, now: float) -> Heartbeat:

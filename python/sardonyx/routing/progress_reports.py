@@ -77,7 +77,7 @@ class ProgressReport:
             end = LinkEnd(str(topic_id), {int(number): int(offset) for number, offset in offsets.items()})
             completed = {root: None if us is None else _bounded(us) for root, us in given["completed"].items()}
             return cls(float(given["time"]), {reader: end}, completed)
-        except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+        except ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError:
             return None
 
 

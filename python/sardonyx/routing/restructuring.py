@@ -62,7 +62,7 @@ class Template(NamedTuple):
             said = json.loads(text)
             template = _template(_lines(needs), said)
             return template._replace(variants=tuple(_template(template.needs, one) for one in said.get("variants", ())))
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             return None
 
     def lines(self, done: frozenset[str] = frozenset()) -> frozenset[str]:

@@ -59,7 +59,7 @@ def decode(header: bytes) -> Paths:
 
     try:
         return tuple(below(json.loads(header), ()))
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         return ()
 
 

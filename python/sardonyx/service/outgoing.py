@@ -165,7 +165,7 @@ def check_url(url: str, networks: Networks = ()) -> None:
         raise SettingsError(f"{url!r} is not a valid URL; it must start with https:// or http:// and name a host")
     try:
         found = socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         # It may be there later.
         return
     refused = [str(place[0]) for *_, place in found if not is_allowed(str(place[0]), networks)]

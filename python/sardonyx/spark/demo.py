@@ -61,7 +61,7 @@ def _is_result(file: Path, column: str, alerts: set[str]) -> bool:
         return True
     try:
         return file.match("part-*.parquet") and set(pq.read_table(file, columns=[column])[column].to_pylist()) <= alerts
-    except (pa.ArrowException, OSError, TypeError):
+    except pa.ArrowException, OSError, TypeError:
         return False
 
 

@@ -124,6 +124,6 @@ def _runs_this_python(context: SparkContext) -> bool:
 def _has_this_version(python: str) -> bool:
     try:
         probe = subprocess.run([python, "-c", _PROBE], capture_output=True, timeout=_PROBE_TIMEOUT_S)  # noqa: S603
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return probe.stdout.rstrip().endswith(f"{__version__} {sys.version_info[:2]}".encode())

@@ -34,7 +34,7 @@ def _read_moment(value: object) -> datetime | None:
     try:
         moment = datetime.fromisoformat(str(value))
         return moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment.astimezone(UTC)
-    except (ValueError, OverflowError):  # SQLite keeps whatever a program inserts
+    except ValueError, OverflowError:  # SQLite keeps whatever a program inserts
         return _DISTANT_PAST
 
 

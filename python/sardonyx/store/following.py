@@ -101,7 +101,7 @@ class StoreReader:
         else:
             try:
                 url = sa.make_url(address)
-            except (sa.exc.ArgumentError, ValueError):
+            except sa.exc.ArgumentError, ValueError:
                 raise SettingsError(f"{self.name} has no valid URL") from None
             if url.get_backend_name() == "sqlite" and not os.path.isfile(url.database or ""):
                 raise SettingsError(missing)

@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache, partial
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -40,7 +40,7 @@ from sardonyx.store.refusals import around_refusals, is_careful, write_accepted
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
 
-Row: TypeAlias = (
+type Row = (
     tuple[int | None, str, str, str | None, str | None] | tuple[int | None, str, str, str | None, str | None, str]
 )
 """A notification to write, with the values of `COLUMNS`, and perhaps its `details`."""
@@ -98,7 +98,6 @@ SELECT NOT (relhasrules OR row_security_active(oid)), ARRAY(
 """Whether COPY does what INSERT does, which a user's rules and policies prevent; and some subscriptions' endpoints."""
 _COPIED_FROM = 64
 """Fewer rows do not repay the further round trips of a COPY."""
-_Item = TypeVar("_Item")
 _REFUSED = "the notification"
 
 _TEXT_CHARACTERS = 4_000_000
@@ -396,7 +395,7 @@ def _fan_out_size(fan_out: FanOut) -> int:
     return len(fan_out.document_id) + sum(map(len, fan_out.subscription_ids))
 
 
-def _parts(items: Sequence[_Item], size_of: Callable[[_Item], int]) -> Iterator[Sequence[_Item]]:
+def _parts[Item](items: Sequence[Item], size_of: Callable[[Item], int]) -> Iterator[Sequence[Item]]:
     """Rows or fan-outs, as many together as one statement may have."""
     start = size = 0
     for end, own in enumerate(map(size_of, items), 1):

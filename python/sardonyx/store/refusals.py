@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TypeVar
 
 import sqlalchemy as sa
 
@@ -19,7 +18,6 @@ from sardonyx.store.db.failures import UNTRANSLATABLE, is_refused_value
 
 __all__ = ["around_refusals", "careful_mode", "is_careful", "refusal_letter", "write_accepted"]
 
-_T = TypeVar("_T")
 _IS_CAREFUL = ContextVar("is_careful", default=False)
 
 
@@ -38,7 +36,7 @@ def careful_mode() -> Iterator[None]:
         _IS_CAREFUL.reset(token)
 
 
-def around_refusals(step: Callable[[], _T]) -> _T:
+def around_refusals[T](step: Callable[[], T]) -> T:
     """Call a function that opens its own transactions; if the database refuses a value, repeat it in careful mode."""
     try:
         return step()
@@ -49,10 +47,10 @@ def around_refusals(step: Callable[[], _T]) -> _T:
         return step()
 
 
-def write_accepted(
-    connection: sa.Connection, rows: Sequence[_T], write: Callable[[Sequence[_T]], object], what: str,
+def write_accepted[T](
+    connection: sa.Connection, rows: Sequence[T], write: Callable[[Sequence[T]], object], what: str,
     *, is_trial: bool = False,
-) -> tuple[Sequence[_T], list[tuple[_T, DeadLetter]]]:  # fmt: skip
+) -> tuple[Sequence[T], list[tuple[T, DeadLetter]]]:  # fmt: skip
     """Write rows in order; returns the accepted rows, and each refused row with a dead letter that has no ids yet.
 
     Outside careful mode, a refusal is raised. `what` names a row in the letter. A trial leaves nothing written.
@@ -63,7 +61,7 @@ def write_accepted(
         if not is_trial:
             write(rows)
         return rows, []
-    accepted, refused, pending = list[_T](), list[tuple[_T, DeadLetter]](), [rows]
+    accepted, refused, pending = list[T](), list[tuple[T, DeadLetter]](), [rows]
     while pending:
         part, must_undo = pending.pop(), is_trial
         engines.execute(connection, "SAVEPOINT sardonyx_rows")

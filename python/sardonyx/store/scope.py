@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 import sqlalchemy as sa
 
@@ -19,7 +19,6 @@ NOTICES = "notices"
 TENANT_NOTICES = f"@%:{NOTICES}"
 """Tenants' streams of notices, as a pattern for `LIKE`."""
 
-_Record = TypeVar("_Record")
 _PREFIXED_FIELDS = ("subscription_id", "endpoint_id", "endpoint", "owner", "stream")
 _document = tables.document.c
 
@@ -58,7 +57,7 @@ def tenant_of(name: str | None) -> str | None:
     return prefix_in(name)[1:-1] or None
 
 
-def without_prefix(record: _Record, prefix: str) -> _Record:
+def without_prefix[Record](record: Record, prefix: str) -> Record:
     """A dataclass with its ids as their tenant writes them."""
     if not prefix:
         return record
@@ -95,7 +94,7 @@ class Scope:
         """A stored id or stream as the tenant writes it."""
         return name.removeprefix(self.prefix)
 
-    def record(self, record: _Record) -> _Record:
+    def record[Record](self, record: Record) -> Record:
         """A dataclass with its ids as the tenant writes them."""
         return without_prefix(record, self.prefix)
 

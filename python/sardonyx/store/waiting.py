@@ -216,7 +216,7 @@ def _subscriptions(
     broker, delayed = QuietBroker(settings), list[_Delayed]()
     for table in as_tables(connection, asked, _DELAYED):
         places = pa.array(range(len(delayed), len(delayed) + table.num_rows)).cast(pa.string())
-        delayed.extend(map(_Delayed, *(table[name].to_pylist() for name in _Delayed._fields)))
+        delayed.extend(map(_Delayed, *(table[name].to_pylist() for name in _Delayed._fields), strict=False))
         load(broker, [table.set_column(0, "subscription_id", places)], lambda place: delayed[int(place)][0])
     return broker, delayed
 

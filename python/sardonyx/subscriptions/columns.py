@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -37,7 +37,6 @@ __all__ = [
     "with_plain_languages",
 ]
 
-_T = TypeVar("_T")
 
 HEADER_ROWS = 100
 """The header is among so many first rows."""
@@ -195,9 +194,9 @@ def _as_text(table: pa.Table, name: str, path: Path) -> Any:
     return pc.fill_null(column.cast(pa.string()), "")
 
 
-def chunks(sized: Iterable[tuple[_T, int]], path: Path, options: ReadOptions) -> Iterator[list[_T]]:
+def chunks[T](sized: Iterable[tuple[T, int]], path: Path, options: ReadOptions) -> Iterator[list[T]]:
     """Group rows, each given with its size, into lists that bound memory; enforces the limits on the way."""
-    chunk: list[_T] = []
+    chunk: list[T] = []
     total = start = 0
     for rows, (row, size) in enumerate(sized, 1):
         chunk.append(row)

@@ -31,7 +31,7 @@ class KeyPath(NamedTuple):
         """The path of a subscription, whose `namespaces` are JSON."""
         try:
             used = {name: uri for name, uri in json.loads(namespaces or "{}").items() if f"{name}:" in expression}
-        except (ValueError, AttributeError):  # registration reports what is invalid
+        except ValueError, AttributeError:  # registration reports what is invalid
             used = {}
         used.pop("", None)
         return KeyPath(expression, json.dumps(used, sort_keys=True) if used else None, bool(ignore_namespaces))

@@ -112,7 +112,7 @@ def why_left_out(files: list[Path]) -> dict[Path, str]:
                 reasons[file] = "they do not start like subscriptions (`sardonyx check FILE` says why)"
         except MissingExtraError:
             reasons[file] = "workbooks need the extra `xlsx`"
-        except (SubscriptionFileError, OSError):
+        except SubscriptionFileError, OSError:
             reasons[file] = "they cannot be read (`sardonyx check FILE` says why)"
     return reasons
 

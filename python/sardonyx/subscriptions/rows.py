@@ -230,7 +230,7 @@ def _from_fields(
         except RepeatedNameError as error:
             name = subscription_id if isinstance(subscription_id, str) else None
             raise InvalidFieldError(f"namespaces: {error}; put its URIs in one list", subscription_id=name) from None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
     if language is None:
         language = "xpath"

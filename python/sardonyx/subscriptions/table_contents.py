@@ -51,7 +51,7 @@ def holds_only_current_rows(system: Files, table_format: str, table: str, partit
         if table_format == HUDI:
             return _is_hudi_appended(system, table, files)
         return _is_iceberg_appended(system, table)
-    except (ValueError, KeyError, TypeError, AttributeError, EOFError):
+    except ValueError, KeyError, TypeError, AttributeError, EOFError:
         return False
 
 

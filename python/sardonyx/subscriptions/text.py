@@ -128,7 +128,7 @@ def _recode(path: Path, encoding: str | None, spool: IO[bytes]) -> tuple[str, Un
             return encoding, error
         except SubscriptionFileError:
             raise
-        except (LookupError, ValueError, TypeError):
+        except LookupError, ValueError, TypeError:
             raise SubscriptionFileError(f"{path}: the charset {encoding!r} is not supported; use UTF-8") from None
     return encoding, None
 

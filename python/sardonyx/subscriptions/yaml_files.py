@@ -174,5 +174,5 @@ def _with_numbers(value: Any, is_coordinate: bool) -> Any:
         return [_with_numbers(item, is_coordinate) for item in value]
     try:
         return float(value) if is_coordinate and math.isfinite(float(value)) else value
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return value

@@ -56,6 +56,6 @@ def retry_after(value: str | None, now: datetime) -> timedelta | None:
         else:
             moment = parsedate_to_datetime(value)
             wait = moment.replace(tzinfo=moment.tzinfo or UTC) - now  # the asctime format names no zone
-    except (ValueError, OverflowError, TypeError):
+    except ValueError, OverflowError, TypeError:
         return None
     return min(max(wait, timedelta()), timedelta(days=1))

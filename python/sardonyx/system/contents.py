@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from tempfile import SpooledTemporaryFile
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 from uuid import UUID
 
 __all__ = ["CONTENTS", "Content", "file_name", "is_element", "modification_time", "payload_of"]
@@ -29,7 +29,7 @@ class _Element(Protocol):
     def iterfind(self, path: Any, /) -> Any: ...
 
 
-Content: TypeAlias = bytes | bytearray | memoryview | str | os.PathLike[str] | _File | _Element | Mapping[str, Any]
+type Content = bytes | bytearray | memoryview | str | os.PathLike[str] | _File | _Element | Mapping[str, Any]
 """A document without metadata. A `str` is its text, never the name of a file."""
 
 CONTENTS = "bytes, a string, a Path, an open file, an element, or a dict for JSON"
@@ -73,7 +73,7 @@ def modification_time(content: Any) -> datetime | None:
         return None
     try:
         status = os.stat(os.path.expanduser(content) if isinstance(content, os.PathLike) else content.fileno())
-    except (AttributeError, NotImplementedError, OSError, TypeError, ValueError):
+    except AttributeError, NotImplementedError, OSError, TypeError, ValueError:
         return None
     return datetime.fromtimestamp(status.st_mtime, UTC) if stat.S_ISREG(status.st_mode) else None
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 from pydantic_settings import BaseSettings
@@ -19,10 +19,8 @@ __all__ = ["read"]
 _OF_COMMANDS = ("SARDONYX_API_KEY", "SARDONYX_UPGRADE_COPY", "SARDONYX_URL")
 """Variables that options of the command line, or the store, read."""
 
-S = TypeVar("S", bound=BaseModel)
 
-
-def read(model: type[S], prefix: str, given: Mapping[str, Any]) -> S:
+def read[S: BaseModel](model: type[S], prefix: str, given: Mapping[str, Any]) -> S:
     """The settings that variables and `given` values make together; these outrank variables."""
 
     class Environment(model, BaseSettings, frozen=True, env_prefix=prefix, env_nested_delimiter="__"):  # type: ignore[misc,valid-type]

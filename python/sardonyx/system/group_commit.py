@@ -10,7 +10,6 @@ from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Generic, TypeVar
 
 from sardonyx.system.serial_thread import SerialThread
 
@@ -18,16 +17,14 @@ __all__ = ["GroupCommit"]
 
 _GROUP_ITEMS = 500
 _GROUP_BYTES = 32 * 1024 * 1024
-_Request = TypeVar("_Request")
-_Result = TypeVar("_Result")
 
 
 @dataclass(slots=True)
-class _Waiting(Generic[_Request, _Result]):
-    request: _Request
+class _Waiting[Request, Result]:
+    request: Request
     items: int
     size: int
-    answer: asyncio.Future[Sequence[_Result]]
+    answer: asyncio.Future[Sequence[Result]]
     is_retry: bool = False
 
 
@@ -37,7 +34,7 @@ class _Call:
     outcome: Future[None]
 
 
-class GroupCommit(Generic[_Request, _Result]):
+class GroupCommit[Request, Result]:
     """What comes while a group is being written is the next group.
 
     So many callers wait for one disk together, and one alone waits for nobody. For one event loop at a time.
@@ -46,8 +43,8 @@ class GroupCommit(Generic[_Request, _Result]):
     def __init__(
         self,
         thread: SerialThread,
-        write: Callable[[list[_Request]], Sequence[_Result]],
-        on_commit: Callable[[Sequence[_Result], float], None],
+        write: Callable[[list[Request]], Sequence[Result]],
+        on_commit: Callable[[Sequence[Result], float], None],
         is_transient: Callable[[BaseException], bool],
     ) -> None:
         """`write` runs on the thread, and returns a result for each item of its requests, in their order.
@@ -56,13 +53,13 @@ class GroupCommit(Generic[_Request, _Result]):
         written once more, alone; a request that was alone already only if the error `is_transient`.
         """
         self._thread, self._write, self._on_commit, self._is_transient = thread, write, on_commit, is_transient
-        self._waiting: deque[_Waiting[_Request, _Result] | _Call] = deque()
+        self._waiting: deque[_Waiting[Request, Result] | _Call] = deque()
         self.waiting_bytes = 0
         """The size of the requests that the thread has not begun with."""
         self._loop: asyncio.AbstractEventLoop | None = None
         """The event loop that hands the thread one group after the other, until nothing waits."""
 
-    def submit(self, request: _Request, items: int, size: int) -> asyncio.Future[Sequence[_Result]]:
+    def submit(self, request: Request, items: int, size: int) -> asyncio.Future[Sequence[Result]]:
         """Queue a request of so many items and bytes; the future gets the results of its items, or the error."""
         loop = asyncio.get_running_loop()
         answer = loop.create_future()
@@ -118,7 +115,7 @@ class GroupCommit(Generic[_Request, _Result]):
         loop.call_soon(self._write_next, loop)  # the thread keeps the order
 
     def _write_group(
-        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[_Request, _Result]], requests: list[_Request]
+        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[Request, Result]], requests: list[Request]
     ) -> None:
         started = time.perf_counter()
         try:
@@ -130,7 +127,7 @@ class GroupCommit(Generic[_Request, _Result]):
         del outcome  # an error's traceback refers to this frame, and would keep the requests in a cycle
 
     def _answer(
-        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[_Request, _Result]], results: Sequence[_Result],
+        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[Request, Result]], results: Sequence[Result],
         seconds: float,
     ) -> None:  # fmt: skip
         self._write_next(loop)
@@ -142,7 +139,7 @@ class GroupCommit(Generic[_Request, _Result]):
         self._on_commit(results, seconds)
 
     def _fail(
-        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[_Request, _Result]], error: BaseException
+        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[Request, Result]], error: BaseException
     ) -> None:
         for each in reversed(group):
             if not each.is_retry and (len(group) > 1 or self._is_transient(error)):

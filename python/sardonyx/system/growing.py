@@ -10,7 +10,6 @@ import signal
 import sys
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 __all__ = ["is_open_for_writing", "settled", "wait_for_writer"]
 
@@ -20,7 +19,6 @@ SETTLING_S = 60.0
 """The longest wait for a file that keeps changing."""
 _REMOTE = ("nfs", "nfs4", "cifs", "smb3")
 """File systems that also deny a lease for reasons other than a writer."""
-_T = TypeVar("_T")
 
 
 def wait_for_writer(path: str) -> os.stat_result:
@@ -53,7 +51,7 @@ def _is_remote(device: int) -> bool:
         return any(line.partition(" - ")[2].split()[0] in _REMOTE for line in own)
 
 
-def settled(look: Callable[[], _T], modified_s: Callable[[_T], float]) -> _T:
+def settled[T](look: Callable[[], T], modified_s: Callable[[T], float]) -> T:
     """What `look` returns once its modification time is a while ago."""
     deadline = time.monotonic() + SETTLING_S
     while True:

@@ -9,27 +9,26 @@ from concurrent.futures import Executor, Future
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakSet
 
 __all__ = ["OwnThreads", "in_daemon_thread"]
 
-_T = TypeVar("_T")
 _OWN_THREADS = 32
 """As many as the default executor of an event loop has at most."""
 _current: ContextVar[OwnThreads | None] = ContextVar("sardonyx_own_threads", default=None)
 _prepared: WeakSet[asyncio.AbstractEventLoop] = WeakSet()
 
 
-def in_daemon_thread(
-    name: str, slot: asyncio.Semaphore, work: Callable[..., _T], *arguments: Any
-) -> asyncio.Future[_T]:
+def in_daemon_thread[T](
+    name: str, slot: asyncio.Semaphore, work: Callable[..., T], *arguments: Any
+) -> asyncio.Future[T]:
     """Start `work` in a new thread, which releases the `slot` that the caller has acquired when it ends.
 
     The future must not be cancelled: shield it. It has a `RuntimeError` if no thread can be started.
     """
     loop = asyncio.get_running_loop()
-    running: asyncio.Future[_T] = loop.create_future()
+    running: asyncio.Future[T] = loop.create_future()
     running.add_done_callback(lambda _: slot.release())
 
     def run() -> None:
@@ -75,9 +74,9 @@ class OwnThreads:
         finally:
             _current.reset(token)
 
-    def submit(self, work: Callable[[], _T]) -> Future[_T]:
+    def submit[T](self, work: Callable[[], T]) -> Future[T]:
         """Call `work` once a thread is free, unless the future is cancelled before."""
-        result: Future[_T] = Future()
+        result: Future[T] = Future()
 
         def run() -> None:
             if result.set_running_or_notify_cancel():

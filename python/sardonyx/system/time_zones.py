@@ -30,7 +30,7 @@ def time_zone(name: str) -> TimeZone:
         of_system = (path for folder in zoneinfo.TZPATH if (path := Path(folder, name)).is_file())
         file = next(of_system, None) or files("tzdata.zoneinfo") / name
         return TimeZone.from_tzif(file.read_bytes())
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
         raise SettingsError(
             f"time_zone is {name!r}; it must be an offset such as +02:00, or a name such as Europe/Berlin"
         ) from None

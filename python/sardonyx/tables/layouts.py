@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import TypeAlias
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -33,7 +32,7 @@ _NAME_BYTES = 120
 _ID_BYTES = 16 * 1024 * 1024
 """Each row repeats the id of its document, so a table comes in parts whose ids take about this much."""
 
-NamedRows: TypeAlias = tuple[str, pa.Table]
+type NamedRows = tuple[str, pa.Table]
 """The name of a table, and some of its rows."""
 
 
@@ -108,7 +107,7 @@ class LinkedTables:
                 yield name, _with_file_keys(rows, self.schemas[name]) if name in self._kinds else rows
 
 
-Layout: TypeAlias = OneTable | LinkedTables
+type Layout = OneTable | LinkedTables
 
 
 def _kinds(fields: Fields, record: str | None) -> list[tuple[int, ...]]:

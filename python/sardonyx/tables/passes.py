@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING
 
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.document_batches import processors
@@ -25,8 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["OnProgress", "Passes"]
 
-OnProgress: TypeAlias = Callable[[int], None] | None
-_Result = TypeVar("_Result")
+type OnProgress = Callable[[int], None] | None
 _logger = logging.getLogger("sardonyx")
 
 
@@ -63,7 +62,9 @@ class Passes:
             with suppress(_DraftExtendedError):
                 deque(self._converted(self._broker(), None, warns=False), maxlen=0)
 
-    def with_rows(self, consume: Callable[[Iterator[NamedRows]], _Result], on_progress: OnProgress = None) -> _Result:
+    def with_rows[Result](
+        self, consume: Callable[[Iterator[NamedRows]], Result], on_progress: OnProgress = None
+    ) -> Result:
         """Give all rows to a function that can discard them. It is called again if the pass has extended the draft."""
         with suppress(_DraftExtendedError), closing(self._rows(on_progress, warns=True)) as rows:
             return consume(rows)
@@ -80,7 +81,7 @@ class Passes:
         broker._repairer.logs = False
         return broker
 
-    def _rows(self, on_progress: OnProgress, *, warns: bool) -> Generator[NamedRows, None, None]:
+    def _rows(self, on_progress: OnProgress, *, warns: bool) -> Generator[NamedRows]:
         """One pass, with its messages at the end. Unless it `warns`, it is silent about the parts that it skips."""
         converter, broker, drafter = self.converter, self._broker(), self.drafter
         has_own_ids = (holds_many(name, converter.reader) for name in self.source.names if isinstance(name, str))
@@ -99,7 +100,7 @@ class Passes:
         for level, message in (*summary.log_messages(remedy), *(drafter.messages(converter.layout) if drafter else ())):
             _logger.log(level, "%s", message)
 
-    def _converted(self, broker: Broker, on_progress: OnProgress, *, warns: bool) -> Generator[Converted, None, None]:
+    def _converted(self, broker: Broker, on_progress: OnProgress, *, warns: bool) -> Generator[Converted]:
         """The results for the batches until the draft changes. If it does, the pass ends in `_DraftExtendedError`."""
         drafter, converter = self.drafter if self.may_extend else None, self._surveying()
         threads, documents, is_extended = self._settings.threads or processors(), 0, False

@@ -8,7 +8,7 @@ import threading
 from collections import deque
 from collections.abc import Generator, Iterator
 from contextlib import closing
-from typing import IO, Any, TypeAlias, cast
+from typing import IO, Any, cast
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
@@ -19,7 +19,7 @@ from sardonyx.model import DeadLetter
 
 __all__ = ["GivenSource", "Paths", "Source", "path_list"]
 
-GivenSource: TypeAlias = Paths | bytes | IO[bytes]
+type GivenSource = Paths | bytes | IO[bytes]
 
 _HEAD_BYTES = 5 * 1024 * 1024
 """How much of an open file is held to recognise a dump."""
@@ -82,7 +82,7 @@ class Source:
             self._sampled.append(run)
             yield run
 
-    def batches(self, reader: FileReader, threads: int, *, warns: bool = True) -> Generator[Batch, None, None]:
+    def batches(self, reader: FileReader, threads: int, *, warns: bool = True) -> Generator[Batch]:
         """All documents. Raises `SettingsError` if they come from a pipe that has been read."""
         warn = self.warn if warns else lambda _message: None
         if self.is_pipe:

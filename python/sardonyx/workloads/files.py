@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, is_dataclass
 from itertools import islice
 from pathlib import Path
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 import pyarrow as pa
 import pyarrow.csv
@@ -26,7 +26,6 @@ DocumentsAs = Literal["xml", "jsonl", "parquet"]
 SubscriptionsAs = Literal["txt", "csv", "jsonl", "parquet"]
 """The formats of `sardonyx.subscriptions.sources.read`; `txt` is an XPath a line and cannot hold prefixes."""
 Progress = Callable[[int], None]
-T = TypeVar("T")
 
 _ROWS = 10_000
 """Rows of a table that are held at a time."""
@@ -123,7 +122,7 @@ def _description(workload: Workload, namespaces: dict[str, str]) -> str:
     return json.dumps(said, indent=2) + "\n"
 
 
-class _Told(Generic[T]):
+class _Told[T]:
     """Items that are counted on their way, in front of which others were."""
 
     def __init__(self, items: Stream[T], before: int, on_progress: Progress | None) -> None:
@@ -182,7 +181,7 @@ def _text(document: bytes, number: int) -> str:
         raise SettingsError(f"document {number} is not UTF-8, which jsonl needs; use xml or parquet") from None
 
 
-def _ids(first: int, chunk: list[T]) -> list[str]:
+def _ids[T](first: int, chunk: list[T]) -> list[str]:
     return [str(number) for number in range(first, first + len(chunk))]
 
 

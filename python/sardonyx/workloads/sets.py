@@ -13,7 +13,7 @@ from functools import cache
 from importlib.resources import as_file, files
 from itertools import islice
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import pyarrow as pa
 
@@ -73,12 +73,11 @@ SETS = (
 _SAMPLES = 200
 """Generated documents that queries are drawn from: the first ones of the workload."""
 
-T = TypeVar("T")
 Source = str | os.PathLike[str]
 """The name of a set, or a DTD file."""
 
 
-class Stream(Generic[T]):
+class Stream[T]:
     """A known number of items that are generated anew whenever it is iterated.
 
     >>> stream = Stream(2, lambda: iter("abc"))

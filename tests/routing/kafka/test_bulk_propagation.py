@@ -44,7 +44,7 @@ def by_id(changed):
 def test_the_last_record_of_an_id_counts():
     for values in product(VALID, repeat=3):
         keys = [b"subscription/1", "subscription/ä/2".encode(), b"subscription/1"]
-        singly = {one.name: one.registered for one in map(Registration.of, keys, values)}
+        singly = {one.name: one.registered for one in map(Registration.of, keys, values, strict=False)}
         assert by_id(registrations.subscription_changes(keys, values)) == by_id(singly)
 
 

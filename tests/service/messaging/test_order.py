@@ -100,7 +100,7 @@ async def scripted(told, ids, acknowledged, padding=""):
                     writer.write(packet(0xD0, b""))
                 elif kind == 0xE0:
                     return
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
         finally:
             writer.close()

@@ -137,7 +137,7 @@ def _children(pid: int) -> list[int]:
 def _resident_mb(pid: int) -> float:
     try:
         return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return 0.0
 
 

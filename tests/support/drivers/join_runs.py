@@ -40,7 +40,7 @@ class Outcome:
     unsummed: Counter[tuple[int, str]] = field(default_factory=Counter)
     late_results: Counter[int] = field(default_factory=Counter)
 
-    def difference(self, other: "Outcome") -> str | None:
+    def difference(self, other: Outcome) -> str | None:
         """What another outcome has more or less, in words."""
         if self.refused != other.refused:
             return f"refused {self.refused} and {other.refused}"
@@ -52,7 +52,7 @@ class Outcome:
                 return f"{name}: missing {dict(ours - others)}, too many {dict(others - ours)}"
         return next(filter(None, (self._admissions(other, number) for number in range(len(self.late)))), None)
 
-    def _admissions(self, other: "Outcome", number: int) -> str | None:
+    def _admissions(self, other: Outcome, number: int) -> str | None:
         """How the late documents and the repetitions of an action differ, beyond those that are `open`."""
         undecided = Counter(self.open[number] if self.open else ())
         ours, theirs = Counter(self.late[number]), Counter(other.late[number])
@@ -218,7 +218,7 @@ def smallest(failures: Sequence[Scenario], play: Callable[[Scenario], Outcome], 
     def faulty(scenario: Scenario) -> str | None:
         try:
             return fault(scenario, expected(scenario), play)
-        except (AssertionError, TooManyError, StopIteration, KeyError):
+        except AssertionError, TooManyError, StopIteration, KeyError:
             return None  # it makes no sense any longer
 
     reports = [f"{len(failures)} scenarios differ: {[each.seed for each in failures[:20]]}"]

@@ -137,7 +137,7 @@ class _Writer:
             return test
         return f"attribute::{test[1:]}" if test.startswith("@") else f"child::{test}"
 
-    def predicate(self, predicate: "tuple[Pattern | str, ...]") -> str:
+    def predicate(self, predicate: tuple[Pattern | str, ...]) -> str:
         return f"{self.gap() if self.chance(0.2) else ' '}and ".join(
             self.condition(conjunct, len(predicate) > 1) if isinstance(conjunct, str) else self.pattern(conjunct.steps)
             for conjunct in predicate

@@ -143,7 +143,7 @@ class _Step:
     separator: str
     test: str
     kind: str
-    predicates: "list[list[_Pattern | str]]" = field(default_factory=list)
+    predicates: list[list[_Pattern | str]] = field(default_factory=list)
     variable: str | None = None
 
     def frozen(self) -> Step:

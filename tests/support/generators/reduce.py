@@ -3,19 +3,17 @@
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from lxml import etree
 
 from tests.support.generators.syntax import Expression
 from tests.support.oracles import libxml2
 
-T = TypeVar("T")
 Fails = Callable[[str, Expression], bool]
 TOKENS = re.compile(r"""(?:"[^"]*"|'[^']*'|[\w.-]+|.)\s*""", re.DOTALL)
 
 
-def smallest(made: T, smaller: Callable[[T], Iterable[T]], fails: Callable[[T], bool], seconds: float) -> T:
+def smallest[T](made: T, smaller: Callable[[T], Iterable[T]], fails: Callable[[T], bool], seconds: float) -> T:
     """What still fails while nothing that is one cut smaller does, or what was reached after some seconds."""
     end = time.monotonic() + seconds
     start = 0
@@ -32,7 +30,7 @@ def smallest(made: T, smaller: Callable[[T], Iterable[T]], fails: Callable[[T], 
             start = 0  # those that came before the last good cut
 
 
-def fewer(items: tuple[T, ...]) -> Iterator[tuple[T, ...]]:
+def fewer[T](items: tuple[T, ...]) -> Iterator[tuple[T, ...]]:
     """The items without a half of them, without a quarter, and so on down to one."""
     size = len(items)
     while size > 1:
@@ -114,5 +112,5 @@ def reduce_pair(text: str, expression: Expression, fails: Fails, rounds: int = 2
 def _safe(fails: Fails, text: str, expression: Expression) -> bool:
     try:
         return fails(text, expression)
-    except (etree.LxmlError, ValueError):
+    except etree.LxmlError, ValueError:
         return False

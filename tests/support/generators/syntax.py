@@ -17,7 +17,7 @@ class Step:
     separator: str
     axis: str
     head: str
-    predicates: tuple["Expression", ...] = ()
+    predicates: tuple[Expression, ...] = ()
 
     def text(self) -> str:
         """The step as written, without its separator."""
@@ -33,15 +33,15 @@ class Expression(ABC):
     def text(self) -> str:
         """The expression as written."""
 
-    def children(self) -> tuple["Expression", ...]:
+    def children(self) -> tuple[Expression, ...]:
         """Direct sub-expressions, those in predicates included."""
         return ()
 
     @abstractmethod
-    def with_children(self, children: tuple["Expression", ...]) -> "Expression":
+    def with_children(self, children: tuple[Expression, ...]) -> Expression:
         """The same expression over other sub-expressions."""
 
-    def simpler(self) -> Iterator["Expression"]:
+    def simpler(self) -> Iterator[Expression]:
         """Smaller expressions of the same type made by cutting here."""
         return iter(())
 

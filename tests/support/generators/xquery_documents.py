@@ -223,7 +223,7 @@ class Vocabulary:
     _routes: dict[str, dict[str, list[str]]] = field(default_factory=dict)
 
     @staticmethod
-    def of(payloads: Sequence[bytes], namespaces: Mapping[str, str] | None = None) -> "Vocabulary":
+    def of(payloads: Sequence[bytes], namespaces: Mapping[str, str] | None = None) -> Vocabulary:
         """The vocabulary of documents."""
         made = Vocabulary(namespaces or {})
         repeated: set[tuple[str, str]] = set()

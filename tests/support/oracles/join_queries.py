@@ -19,7 +19,7 @@ class Step:
 
     separator: str
     test: str
-    predicates: "tuple[tuple[Pattern | str, ...], ...]" = ()
+    predicates: tuple[tuple[Pattern | str, ...], ...] = ()
     variable: str | None = None
 
     @property
@@ -140,7 +140,7 @@ class Comparison:
     threshold: str
 
     @property
-    def comparisons(self) -> "list[Comparison]":
+    def comparisons(self) -> list[Comparison]:
         return [self]
 
 
@@ -149,7 +149,7 @@ class Junction:
     """Conditions with "and" or with "or" between them."""
 
     word: str
-    operands: "tuple[Comparison | Junction, ...]"
+    operands: tuple[Comparison | Junction, ...]
 
     @property
     def comparisons(self) -> list[Comparison]:
@@ -194,7 +194,7 @@ class Element:
 
     name: str
     attributes: tuple[tuple[str, str], ...] = ()
-    content: "tuple[Content | Element, ...]" = ()
+    content: tuple[Content | Element, ...] = ()
 
     def variables(self) -> set[str]:
         """The variables that it uses."""

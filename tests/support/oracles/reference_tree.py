@@ -12,29 +12,29 @@ class Node:
     """A node of any of the seven kinds: root, element, attribute, namespace, text, comment, instruction."""
 
     kind: str
-    parent: "Node | None"
+    parent: Node | None
     uri: str = ""
     local: str = ""
     prefix: str = ""
     value: str = ""
     order: int = 0
-    children: list["Node"] = field(default_factory=list)
-    attributes: list["Node"] = field(default_factory=list)
-    namespaces: list["Node"] = field(default_factory=list)
+    children: list[Node] = field(default_factory=list)
+    attributes: list[Node] = field(default_factory=list)
+    namespaces: list[Node] = field(default_factory=list)
     identifier: str = ""
 
     @cached_property
-    def descendants(self) -> list["Node"]:
+    def descendants(self) -> list[Node]:
         """The descendants in document order."""
         return [node for child in self.children for node in (child, *child.descendants)]
 
     @cached_property
-    def ancestors(self) -> list["Node"]:
+    def ancestors(self) -> list[Node]:
         """The ancestors, nearest first."""
         return [] if self.parent is None else [self.parent, *self.parent.ancestors]
 
     @property
-    def root(self) -> "Node":
+    def root(self) -> Node:
         """The root of the document."""
         return self.ancestors[-1] if self.ancestors else self
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice, pairwise
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
 from sardonyx.fields.drafts.naming import snake_case
@@ -40,7 +40,7 @@ __all__ = [
     "with_roots",
 ]
 
-_Source: TypeAlias = str | os.PathLike[str] | bytes
+type _Source = str | os.PathLike[str] | bytes
 
 _MOST_FILES, _MOST_TAGS, _MOST_LEVELS = 8, 20_000, 6
 _MOST_MEMBERS = 1000

@@ -11,15 +11,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import groupby
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from sardonyx.fields.drafts.outline import ValueType
 
 __all__ = ["DraftedField", "Role", "Steps", "assign_names", "flattened", "snake_case"]
 
-Steps: TypeAlias = tuple[str, ...]
+type Steps = tuple[str, ...]
 """The steps from the root element to a node, with both of these."""
-Role: TypeAlias = Literal["node", "value", "exists", "position", "positions", "rows", "root"]
+type Role = Literal["node", "value", "exists", "position", "positions", "rows", "root"]
 
 
 @dataclass

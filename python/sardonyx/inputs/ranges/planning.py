@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from math import ceil
-from typing import Any, TypeAlias
+from typing import Any
 
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import Warn
@@ -17,7 +17,7 @@ from sardonyx.inputs.streams import HEAD_BYTES
 
 __all__ = ["RunTasks", "plan_ranges"]
 
-RunTasks: TypeAlias = Callable[[Sequence[Callable[[], Any]]], Sequence[Any]]
+type RunTasks = Callable[[Sequence[Callable[[], Any]]], Sequence[Any]]
 """Calls picklable functions, in parallel if it can, and returns their results in order."""
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from itertools import islice
-from typing import AnyStr
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, NotWellFormedError
@@ -36,7 +35,7 @@ _MOST_SUSPECTS = 1_000_000
 _NAMESPACES = {"xsi": "http://www.w3.org/2001/XMLSchema-instance", "xlink": "http://www.w3.org/1999/xlink"}
 
 
-def repair_document(payload: AnyStr, limits: Limits) -> tuple[AnyStr, set[str]] | None:
+def repair_document[Payload: (bytes, str)](payload: Payload, limits: Limits) -> tuple[Payload, set[str]] | None:
     """A document that the parser has refused, as a well-formed one, with the kinds of its repairs; else None.
 
     >>> repair_document("<a>&#4;Q</a>", Limits()), repair_document("<a>Q&A", Limits())

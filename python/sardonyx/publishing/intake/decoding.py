@@ -6,7 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.bodies import content_runs, decoded, is_plain
@@ -25,17 +25,16 @@ PORTION_BYTES = 16 * 1024 * 1024
 _DOCUMENT_BYTES = 4096
 """What a document counts beside its payload."""
 _WARNING_SECONDS = 60.0
-_Text = TypeVar("_Text", bound=bytes | str)
 
 
 class Mask(Protocol):
     """Hides the secrets of a source."""
 
-    def __call__(self, payload: _Text, /) -> _Text:
+    def __call__[Text: bytes | str](self, payload: Text, /) -> Text:
         """The same object if it has none."""
 
 
-def _unmasked(payload: _Text, /) -> _Text:
+def _unmasked[Text: bytes | str](payload: Text, /) -> Text:
     return payload
 
 

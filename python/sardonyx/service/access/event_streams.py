@@ -26,7 +26,7 @@ class EventStream(Streamed):
     def __init__(
         self,
         account: Account,
-        parts: AsyncGenerator[bytes | str, None],
+        parts: AsyncGenerator[bytes | str],
         kind: str,
         headers: Mapping[str, str] | None = None,
     ) -> None:

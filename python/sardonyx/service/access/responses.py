@@ -7,7 +7,6 @@ import logging
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import aclosing
-from typing import TypeVar
 
 from fastapi.responses import Response, StreamingResponse
 from pydantic import BaseModel
@@ -22,7 +21,6 @@ __all__ = ["Bounded", "Part", "Sender", "Streamed", "chunks", "json_list", "resp
 _CHUNK_BYTES = 64 * 1024
 _STALLED_SECONDS = 20.0
 _LINK_TOKEN = re.compile(r"(/(?:confirm|digest|unsubscribe)/)[^/]+\Z")
-_Row = TypeVar("_Row")
 _log = logging.getLogger("sardonyx")
 
 Part = tuple[Iterable[bytes], bool]
@@ -110,7 +108,7 @@ class Bounded(Response):
 class Streamed(StreamingResponse):
     """A streamed response that closes its generator, and so frees its buffers, also if the client goes away."""
 
-    def __init__(self, body: AsyncGenerator[bytes | str, None], kind: str, headers: Mapping[str, str] | None) -> None:
+    def __init__(self, body: AsyncGenerator[bytes | str], kind: str, headers: Mapping[str, str] | None) -> None:
         super().__init__(body, 200, headers, kind)
         self._body = body
 
@@ -121,13 +119,11 @@ class Streamed(StreamingResponse):
 
 
 class _InParts(Streamed):
-    def __init__(
-        self, first: Part, others: AsyncGenerator[Part, None], kind: str, headers: Mapping[str, str] | None
-    ) -> None:
+    def __init__(self, first: Part, others: AsyncGenerator[Part], kind: str, headers: Mapping[str, str] | None) -> None:
         super().__init__(self._chunks([first]), kind, headers)
         self._others = others
 
-    async def _chunks(self, first: list[Part]) -> AsyncGenerator[bytes, None]:
+    async def _chunks(self, first: list[Part]) -> AsyncGenerator[bytes]:
         part = first.pop()
         while True:
             for chunk in chunks(part[0]):
@@ -142,7 +138,7 @@ class _InParts(Streamed):
             await super().__call__(scope, receive, send)
 
 
-async def respond(parts: AsyncGenerator[Part, None], kind: str, headers: Mapping[str, str] | None = None) -> Response:
+async def respond(parts: AsyncGenerator[Part], kind: str, headers: Mapping[str, str] | None = None) -> Response:
     """A response whose body is read from the store part by part, as the client takes it.
 
     The first part is read now, while an error can still set the status, and before `headers` are looked at. After a
@@ -158,7 +154,7 @@ async def respond(parts: AsyncGenerator[Part, None], kind: str, headers: Mapping
     return _InParts(first, parts, kind, headers)
 
 
-async def json_list(parts: Iterator[tuple[list[_Row], bool]], model_of: Callable[[_Row], BaseModel]) -> Response:
+async def json_list[Row](parts: Iterator[tuple[list[Row], bool]], model_of: Callable[[Row], BaseModel]) -> Response:
     """A JSON array of rows that a blocking iterator reads: some at a time, each time with whether they are the last."""
 
     def written() -> Iterator[Part]:
@@ -168,7 +164,7 @@ async def json_list(parts: Iterator[tuple[list[_Row], bool]], model_of: Callable
             yield (before if rows or before == b"[" else b"", text, b"]" if is_last else b""), is_last
             before = b","  # only the last part can be empty
 
-    async def read() -> AsyncGenerator[Part, None]:
+    async def read() -> AsyncGenerator[Part]:
         async for part in iterate_in_threadpool(written()):
             yield part
 

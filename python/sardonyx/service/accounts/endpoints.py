@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial, wraps
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
@@ -38,16 +38,16 @@ __all__ = [
     "test",
 ]
 
-_Given = ParamSpec("_Given")
-_Made = TypeVar("_Made")
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,100}")
 
 
-def _in_turn(work: Callable[_Given, Coroutine[Any, Any, _Made]]) -> Callable[_Given, Coroutine[Any, Any, _Made]]:
+def _in_turn[**Given, Made](
+    work: Callable[Given, Coroutine[Any, Any, Made]],
+) -> Callable[Given, Coroutine[Any, Any, Made]]:
     """Let those who change endpoints take turns: each looks first, and changes what it saw."""
 
     @wraps(work)
-    async def wait(*given: _Given.args, **named: _Given.kwargs) -> _Made:
+    async def wait(*given: Given.args, **named: Given.kwargs) -> Made:
         account: Any = given[0]
         endpoint_id = given[1] if len(given) > 1 else named["endpoint_id"]
         async with account.stages.changing_endpoints[prefix_in(account.scope.stored(endpoint_id))]:

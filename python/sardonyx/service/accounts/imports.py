@@ -89,6 +89,6 @@ def _parsed(name: str, cell: str) -> str | float | None:
         return as_cell(DECODER.decode(cell)) or None if name == "area" else float(cell)
     except RepeatedNameError as error:
         raise ValueError(f"{name}: {error}") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         needed = "GeoJSON" if name == "area" else "a number such as 90 or 1.5"
         raise ValueError(f"{name} is {cell[:60]!r}; it must be {needed}") from None

@@ -169,7 +169,7 @@ class _Blocks:
         """Count a document, unless it cannot be evaluated."""
         try:
             matched = {name for name, _ in self._broker.results(document)}
-        except (DocumentError, EvaluationError):
+        except DocumentError, EvaluationError:
             return
         self.trials = [
             replace(each, tried=each.tried + 1, matched=each.matched + (str(each.block) in matched))

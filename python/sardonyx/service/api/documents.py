@@ -100,7 +100,7 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
 
 def _with_lost_event(account: Account, upload: Upload, published: Sequence[Published]) -> Sequence[Published]:
     """The outcomes, with a warning for the first duplicate that came without an id and that a join reads."""
-    has_ids = list(chain.from_iterable(map(repeat, upload.has_ids, upload.counts)))
+    has_ids = list(chain.from_iterable(map(repeat, upload.has_ids, upload.counts, strict=False)))
     intake, dropped = account.stages.intake, dict[int, Document]()
     for rows, part in columns.with_rows(published):
         if not isinstance(part, PublishedColumns):

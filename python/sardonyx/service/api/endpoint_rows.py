@@ -95,7 +95,7 @@ def _parsed(name: str, cell: str) -> Any:
         return value if name == "digest_at" else _headers(value)
     except RepeatedNameError as error:
         raise ValueError(f"{name}: {error}") from None
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         needed = "times such as 08:00 18:00" if name == "digest_at" else 'a JSON object such as {"X-Team": "sales"}'
         raise ValueError(f"{name} must be {needed}") from None
 

@@ -91,7 +91,7 @@ def router(service: Service) -> APIRouter:
                 deleted, headers["Sardonyx-Gap"] = page.deleted_up_to, str(page.deleted_up_to)
             return page
 
-        async def parts() -> AsyncGenerator[Part, None]:
+        async def parts() -> AsyncGenerator[Part]:
             opening = b"["
             async with aclosing(in_parts(account.buffer, read_part, limit, max_bytes or PART_BYTES)) as pages:
                 async for page in pages:
@@ -167,7 +167,7 @@ def router(service: Service) -> APIRouter:
         async def read_part(last: int | None, limit: int, most_bytes: int) -> Page:
             return await run_in_threadpool(newest, before=last or after_first, limit=limit, most_bytes=most_bytes)
 
-        async def parts() -> AsyncGenerator[Part, None]:
+        async def parts() -> AsyncGenerator[Part]:
             texts = [head]
             async with aclosing(in_parts(account.buffer, read_part, feed.ENTRIES)) as pages:
                 async for page in pages:
@@ -249,7 +249,7 @@ async def _follow(
     gap: int | None,
     deleted: int,
     form: _Form,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     # Not before: if the client is gone already, this never begins, and nothing would end it.
     follower = account.stages.log.follow(
         subscription_id=subscription_id, after=after, deleted=deleted, scope=account.scope

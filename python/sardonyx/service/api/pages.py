@@ -55,7 +55,7 @@ async def story_response(account: Account, number: int) -> Response:
         page = account.notification_page
         return await asyncio.to_thread(page, document=number, after=last or 0, limit=limit, most_bytes=most_bytes)
 
-    async def parts() -> AsyncGenerator[Part, None]:
+    async def parts() -> AsyncGenerator[Part]:
         opening = head
         async with aclosing(in_parts(account.buffer, read, count)) as pages:
             async for page in pages:

@@ -151,7 +151,7 @@ class FolderSource(Source):
         self._unread: set[str] = set()
         """The names of the files and folders that could not be read at this look."""
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """The files that are new and complete."""
         known, started, self._fault = self._memory.items, time.monotonic(), None
         found, error = await asyncio.to_thread(self._files)
@@ -180,7 +180,7 @@ class FolderSource(Source):
 
     async def _publish(
         self, files: Sequence[_File], new: Sequence[_File], error: str | None, is_backlog: bool | None
-    ) -> AsyncGenerator[MessageBatch, None]:
+    ) -> AsyncGenerator[MessageBatch]:
         """The batches for some of the `new` files."""
         batches = self._batches(files)
         while files and (batch := await asyncio.to_thread(next, batches, None)):

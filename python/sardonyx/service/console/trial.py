@@ -427,7 +427,7 @@ def _as_choice(seconds: float | None) -> str:
 def _delay(seconds: str, name: str = "the delay") -> timedelta | None:
     try:
         return timedelta(seconds=float(seconds)) if seconds else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidFieldError(f"{name} is {seconds!r}; it must be a number of seconds") from None
 
 

@@ -179,7 +179,7 @@ def readable_json(document: str) -> str:
     """
     try:
         stack = [("", json.loads(document, object_pairs_hook=tuple, parse_int=str, parse_float=str))]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return document
     lines = []
     while stack:

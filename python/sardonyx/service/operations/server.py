@@ -113,7 +113,7 @@ def _allow_files() -> None:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
             return
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # macOS allows fewer than it says.
             wanted //= 2
 

@@ -43,7 +43,7 @@ class Exporter(KafkaLink):
         self._consumer: clients.Consumer | None = None
         self._arrivals = ArrivalClock(tolerance=timedelta(seconds=1))
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Export until an error is raised. An empty batch reports each step that has worked."""
         call, outbox = self._connection.call, await asyncio.to_thread(Outbox, self._stages.store)
         await asyncio.to_thread(outbox.recover, *await call(self._open))

@@ -46,7 +46,7 @@ class Registrar(KafkaLink):
         self._end: End | None = None
         """An offset after the service's last registration; None if it has to be looked up."""
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Follow the subscriptions until an error is raised. An empty batch reports each step that has worked."""
         if not await asyncio.to_thread(outbox.has_joined, self._store, self._settings.site):
             await self._has_offsets.wait()

@@ -50,7 +50,7 @@ class Extractor:
 
     async def portions(
         self, messages: Sequence[Message | Document], on_retry: OnRetry | None = None
-    ) -> AsyncGenerator[list[Message | Document], None]:
+    ) -> AsyncGenerator[list[Message | Document]]:
         """The files in the order of their messages, a bounded size at a time. See `Downloader.download`.
 
         A caller that gives `on_retry` stores each portion before it asks for the next. Further copies of the files in

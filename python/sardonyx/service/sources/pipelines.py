@@ -56,7 +56,7 @@ class PipelineSource(Source):
         self.state: Pipeline | None = None
         """As of the last look. Any thread may read it."""
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Join each completed batch of the pipeline. Raises `SourceError` while no run publishes the source."""
         await self._grant()
         joined = 0

@@ -10,7 +10,7 @@ from contextlib import aclosing, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.bodies import is_packed
@@ -64,10 +64,9 @@ _NOT_KEPT = (
     "topic or queue that is not created again"
 )
 _END = MessageBatch()
-_T = TypeVar("_T")
 
 
-async def _written(blocking: Callable[..., _T], *arguments: Any) -> _T:
+async def _written[T](blocking: Callable[..., T], *arguments: Any) -> T:
     """Write a source's state. A cancellation waits for that, or it would overwrite what follows a source's removal."""
     writing = asyncio.ensure_future(asyncio.to_thread(blocking, *arguments))
     try:
@@ -313,7 +312,7 @@ class Runner:
         elif now - self._moved_at > _STUCK_SECONDS + 2 * interval:
             self.reporter.begin("source-stuck", _STUCK, cause="idle")
 
-    async def _first_batches(self, source: Source, first_poll: FirstPoll) -> AsyncGenerator[MessageBatch, None]:
+    async def _first_batches(self, source: Source, first_poll: FirstPoll) -> AsyncGenerator[MessageBatch]:
         """The batches of a poll that does not notify. If the service fails or stops, the next poll goes on with that.
 
         An error of the source after a batch ends it: the fault may last, and nothing would ever notify.
@@ -405,7 +404,7 @@ class Runner:
         since = self.health.unread_since(None if self.memory is None else self.memory.succeeded_at)
         return min(since, failing_since or since)
 
-    async def _in_time(self, source: Source, action: str, step: Awaitable[_T]) -> _T:
+    async def _in_time[T](self, source: Source, action: str, step: Awaitable[T]) -> T:
         """Await a step of the source. After its timeout the step is cancelled, and again if its clean-up hangs too."""
         limit = asyncio.timeout(seconds := source.timeout_seconds)
         try:

@@ -140,7 +140,7 @@ def _counted(size: int) -> int:
 
 async def in_parts(
     buffer: Buffer, read: Callable[[int | None, int, int], Awaitable[Page]], limit: int, most_bytes: int = PART_BYTES
-) -> AsyncGenerator[Page, None]:
+) -> AsyncGenerator[Page]:
     """Up to `limit` notifications as pages, each of which is held until the next is asked for. Close it after use.
 
     `read` gets the last number of the previous page or None, how many notifications are wanted, and their bytes.

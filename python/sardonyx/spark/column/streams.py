@@ -26,7 +26,7 @@ def input_streams(generation: Generation) -> Mapping[str, int]:
 def _input_streams(path: str, _content_hash: str) -> Mapping[str, int]:
     try:
         return dict(_core.Index.load(path, verify=False).input_streams())
-    except (IndexFormatError, OSError):  # the workers have their own copy, and report it if that is damaged
+    except IndexFormatError, OSError:  # the workers have their own copy, and report it if that is damaged
         return {}
 
 

@@ -181,7 +181,7 @@ def runs_until_stopped(spark: SparkSession) -> bool:
     """Whether `Execution.current` is known to wait for more data, unlike one with `availableNow`. Raises nothing."""
     try:
         return (execution := Execution.current(spark)) is not None and execution.waits_for_data()
-    except (Py4JError, KeyError):
+    except Py4JError, KeyError:
         return False
 
 
@@ -190,6 +190,6 @@ def reads_stored_rows(spark: SparkSession, *, has_ticks: bool) -> bool:
     try:
         execution = None if is_connect(spark) else Execution.current(spark)
         names = [] if execution is None else execution.source_classes()
-    except (Py4JError, KeyError):
+    except Py4JError, KeyError:
         return False
     return any(part in name for name in (names[:-1] if has_ticks else names) for part in _STORED_SOURCES)

@@ -43,7 +43,7 @@ def is_stopped(context: SparkContext) -> bool:
             return context._jsc is None or bool(context._jsc.sc().isStopped())
     except MissingMemberError:
         return False
-    except (Py4JError, OSError):  # the JVM has ended
+    except Py4JError, OSError:  # the JVM has ended
         return True
 
 

@@ -146,7 +146,7 @@ class Driver:
             ):
                 self._file_content = content
                 self._local = PublishingSettings.read(self._file)
-        except (OSError, SettingsError):  # the error may quote a line with a password
+        except OSError, SettingsError:  # the error may quote a line with a password
             _LOG.warning("%s is no longer a valid settings file; the run keeps its earlier content", self._file)
 
     def _take_settings(self, token: str) -> None:

@@ -57,7 +57,7 @@ def messages_of(rows: pa.RecordBatch, reader: MessageReader) -> list[Message]:
     if "time_us" not in names:
         return list(messages)
     texts = rows["time_text"].to_pylist() if "time_text" in names else [None] * len(rows)
-    return list(map(_with_time, messages, rows["time_us"].to_pylist(), texts))
+    return list(map(_with_time, messages, rows["time_us"].to_pylist(), texts, strict=False))
 
 
 def _records(rows: pa.RecordBatch, reader: MessageReader) -> Iterator[Message]:

@@ -115,7 +115,7 @@ class Definition:
         """Read the result of `to_json`; raises `SettingsError`, which names the `path`."""
         try:
             return cls(**json.loads(content))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise SettingsError(f"{path} is damaged, or not Sardonyx's: move it away") from None
 
     @property

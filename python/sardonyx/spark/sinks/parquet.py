@@ -18,7 +18,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import TypeAlias
 
 import pyarrow as pa
 import pyspark
@@ -36,9 +35,9 @@ from sardonyx.tables.writing import table_files
 
 __all__ = ["MapDocuments", "ParquetOutput", "RowTask", "storage_for_workers"]
 
-RowTask: TypeAlias = Callable[[TaskInput, Counter[str]], Iterator[NamedRows]]
+type RowTask = Callable[[TaskInput, Counter[str]], Iterator[NamedRows]]
 """Makes rows of a task's documents, and adds to the task's counts."""
-MapDocuments: TypeAlias = Callable[[Work, StructType], DataFrame]
+type MapDocuments = Callable[[Work, StructType], DataFrame]
 """Applies a function to the documents of each task."""
 
 _FILE_BYTES = 512 * 1024 * 1024

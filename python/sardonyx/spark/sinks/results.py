@@ -86,7 +86,7 @@ class Owner:
                 try:
                     found = json.loads(content)
                     return cls(found["run"], "json" if found["format"] == "jsonl" else found["format"], by_outcome)
-                except (ValueError, KeyError, TypeError):
+                except ValueError, KeyError, TypeError:
                     raise SettingsError(f"{directory}/{name} is damaged, or not Sardonyx's: move it away") from None
         return None
 
@@ -115,7 +115,7 @@ def stored_fields(directory: HadoopPath) -> StructType:
 def _recorded_fields(content: bytes, path: str) -> StructType:
     try:
         return StructType.fromJson(json.loads(content))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise SettingsError(f"{path} is damaged, or not Sardonyx's: move it away") from None
 
 

@@ -194,7 +194,7 @@ class SparkRunner:
             while not self._stop.is_set():
                 if (reason := self._stream()) is not None:
                     clients.LOG.warning("%s: %s; restarting from the committed offsets", self.settings.site, reason)
-        except (Py4JError, PySparkException, OSError):
+        except Py4JError, PySparkException, OSError:
             # Whoever stops this may stop Spark at the same time; what is not committed is routed next time.
             if not self._stop.is_set():
                 raise

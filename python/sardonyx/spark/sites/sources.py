@@ -98,7 +98,7 @@ def may_hide_documents(spark: SparkSession) -> bool:
         documents = execution.kafka_sources()[0]
         ends, latest = documents.batch_offsets()
         return bool(documents.hidden_ends(latest or ends))
-    except (Py4JError, KeyError):
+    except Py4JError, KeyError:
         return True  # the site then looks at the next records with its own client
 
 

@@ -205,7 +205,7 @@ def _received(batch: pa.RecordBatch) -> list[Received]:
     ]
     columns = (batch[name].to_pylist() for name in ("partition", "offset"))
     keys, values, sites = (batch[name].to_pylist() for name in ("key", "value", "site"))
-    return list(map(Received, keys, values, said, *columns, times.to_pylist(), sites))
+    return list(map(Received, keys, values, said, *columns, times.to_pylist(), sites, strict=False))
 
 
 def _row(pickled: bytes | None, earliest: Mapping[str | None, int], input_bytes: int = 0) -> pa.RecordBatch:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, repeat
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 import pyarrow as pa
 from pyspark.sql import DataFrame
@@ -47,7 +47,7 @@ class TaskInput(NamedTuple):
         return taken
 
 
-Work: TypeAlias = Callable[[TaskInput], Iterator[pa.RecordBatch]]
+type Work = Callable[[TaskInput], Iterator[pa.RecordBatch]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import re
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
@@ -25,7 +25,7 @@ from sardonyx.spark.task_overhead import reduce_task_overhead, reusing_batch_mem
 
 __all__ = ["EXPANSION", "SplitFunction", "expansion", "map_in_workers", "over_splits", "run_lookups", "size_hint"]
 
-SplitFunction: TypeAlias = Callable[[Iterator[Split]], Iterator[pa.RecordBatch]]
+type SplitFunction = Callable[[Iterator[Split]], Iterator[pa.RecordBatch]]
 
 _DRIVER_LOOKUPS = 32
 EXPANSION = 16
@@ -126,7 +126,7 @@ def _work_on(
     packed: Sequence[bytes], work: SplitFunction, batches: Iterable[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
     for number in _numbers(batches):
-        yield from work(map(Split, *_unpacked(packed[number])))
+        yield from work(map(Split, *_unpacked(packed[number]), strict=False))
 
 
 def _call(functions: Sequence[bytes], batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:

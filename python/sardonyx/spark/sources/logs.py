@@ -49,7 +49,7 @@ class SparkLogs:
         """The id that the query keeps across restarts; `None` before its first start."""
         try:
             found: str | None = json.loads(self.folder.read_plain("metadata") or "{}").get("id")
-        except (ValueError, AttributeError):
+        except ValueError, AttributeError:
             return None  # not Spark's file
         return found
 

@@ -81,7 +81,7 @@ def _even_spans(weights: Sequence[int], count: int) -> list[range]:
         starts.setdefault((before + weight // 2) * count // total, position)
         before += weight
     bounds = [*starts.values(), len(weights)]
-    return list(map(range, bounds, bounds[1:]))
+    return list(map(range, bounds, bounds[1:], strict=False))
 
 
 def _cut_table(storage: Storage, split: Split, task_bytes: int) -> list[Split]:
@@ -92,7 +92,7 @@ def _cut_table(storage: Storage, split: Split, task_bytes: int) -> list[Split]:
         version = storage.version(split.path)
         with storage.open(split.path) as file:
             metadata = pyarrow.parquet.read_metadata(file)
-    except (OSError, pa.ArrowException):  # the task that reads the file reports it
+    except OSError, pa.ArrowException:  # the task that reads the file reports it
         return []
     groups = [metadata.row_group(number) for number in range(metadata.num_row_groups)]
     sizes, parts, first_row = [group.total_byte_size + 1 for group in groups], [], 1

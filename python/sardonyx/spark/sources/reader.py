@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import IO, NamedTuple, TypeAlias
+from typing import IO, NamedTuple
 
 import pyarrow as pa
 
@@ -28,7 +28,7 @@ from sardonyx.system.growing import wait_for_writer
 
 __all__ = ["OnOpen", "Split", "SplitReader"]
 
-OnOpen: TypeAlias = Callable[[str, tuple[int, int] | None], None]
+type OnOpen = Callable[[str, tuple[int, int] | None], None]
 """Gets the path of each file, and after waiting for its writer, its `st_mtime` in milliseconds and `st_ctime_ns`."""
 
 _SMALL_FILE_BYTES = 256 * 1024

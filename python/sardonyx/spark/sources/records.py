@@ -107,7 +107,9 @@ def _of_payloads(reader: FileReader, batches: Iterable[pa.RecordBatch]) -> Itera
     for batch in batches:
         parents, names = batch.drop_columns("payload"), batch["document_id"].fill_null("").to_pylist()
         labels = batch["content_type"].to_pylist() if "content_type" in batch.schema.names else repeat(None)
-        contents = map(partial(cell_runs, reader), (payload.as_py() for payload in batch["payload"]), names, labels)
+        contents = map(
+            partial(cell_runs, reader), (payload.as_py() for payload in batch["payload"]), names, labels, strict=False
+        )
         yield from _rows(((parents, row, content) for row, content in enumerate(contents)), None)
 
 

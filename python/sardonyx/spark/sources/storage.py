@@ -7,7 +7,7 @@ import io
 import os
 import stat
 from dataclasses import dataclass, field
-from typing import IO, Any, NamedTuple, TypeAlias
+from typing import IO, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from pyarrow import fs
@@ -21,7 +21,7 @@ __all__ = ["REQUEST_BYTES", "ArrowStorage", "Entry", "LocalStorage", "Storage", 
 REQUEST_BYTES = 4 * 1024 * 1024
 """The bytes that one request to an object store asks for."""
 
-Version: TypeAlias = tuple[int, int | None]
+type Version = tuple[int, int | None]
 """The size and the modification time of a file."""
 
 
@@ -145,7 +145,7 @@ class ArrowStorage:
         return self.filesystem, _inner_path(path)
 
 
-Storage: TypeAlias = LocalStorage | ArrowStorage
+type Storage = LocalStorage | ArrowStorage
 
 
 def _remote_entry(path: str, info: fs.FileInfo) -> Entry:

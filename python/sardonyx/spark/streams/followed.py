@@ -158,7 +158,7 @@ class FollowedSubscriptions:
             return built
         try:
             previous = QuietBroker.load(current(self.directory).path, self._settings)
-        except (IndexFormatError, OSError):  # the refusals are reported all the same
+        except IndexFormatError, OSError:  # the refusals are reported all the same
             return built
         built.broker.register_many([previous[name] for name in sorted(names) if name in previous], stored=True)
         if kept := sorted(name for name in names if name in built.broker):
@@ -233,7 +233,7 @@ def _missing(previous: Generation, built: Built) -> pa.Array | None:
     """The ids of a generation that are not among the built ones; None if it is of another version, or damaged."""
     try:
         before = pa.array(_core.Index.load(previous.path, verify=False).ids())
-    except (IndexFormatError, OSError):
+    except IndexFormatError, OSError:
         return None
     return before.filter(pc.invert(_are_built(before, built)))
 

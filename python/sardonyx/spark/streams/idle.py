@@ -138,7 +138,7 @@ class IdleTime:
             try:
                 query = self._query()
                 is_up, has_backlog = (False, False) if query is None else self._look_at(query)
-            except (Py4JError, PySparkException, OSError):  # Spark is being stopped, or cannot be asked just now
+            except Py4JError, PySparkException, OSError:  # Spark is being stopped, or cannot be asked just now
                 query, is_up, has_backlog = None, False, False
             with self._lock:
                 if not self._has_deadlines() or self._closed.is_set():

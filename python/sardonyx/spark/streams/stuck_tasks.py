@@ -91,7 +91,7 @@ class StuckTasks:
                 if not ended.wait(POLL_S):  # a context that is being stopped loses its members too
                     self._is_supported = False
                     _LOG.warning("a stuck task would stop this stream, because %s", error)
-            except (Py4JError, OSError):  # a job has just left Spark's status, or Spark is being stopped
+            except Py4JError, OSError:  # a job has just left Spark's status, or Spark is being stopped
                 continue
         self._check(jobs, {})
 

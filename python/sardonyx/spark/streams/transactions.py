@@ -95,7 +95,7 @@ class CommittedSource:
             saved = None if self._folder is None else self._folder.read_json(self._file_name)
             samples = () if saved is None else saved["samples"]
             return [(time_us, {(topic, number): end for (topic, number), end in ends}) for time_us, ends in samples]
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             _LOG.warning("%s in the checkpoint is damaged, so deadlines may wait for the next run", self._file_name)
             return []
 

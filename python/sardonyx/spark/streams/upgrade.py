@@ -168,7 +168,7 @@ def _upgrade_join_log(stored: _Stored) -> None:
     try:
         obsolete = [needed.pop()] if needed and _is_unpinned(stored, files, needed[-1]) else []
         _place_logged_batches(stored, files, needed)
-    except (JoinStateError, GenerationError):
+    except JoinStateError, GenerationError:
         if _has_joins_on(stored.home):
             raise
         return

@@ -57,7 +57,7 @@ def create(url: str, defaults: Mapping[str, str] | None = None, *, purpose: sess
         url = f"sqlite:///{url}"
     try:
         parsed = sa.make_url(url)
-    except (sa.exc.ArgumentError, ValueError):
+    except sa.exc.ArgumentError, ValueError:
         raise SettingsError(f"{redacted(url)!r} is neither a file nor the URL of a database") from None
     if parsed.get_backend_name() != "sqlite" or parsed.database in (None, "", ":memory:"):
         raise SettingsError(f"{redacted(url)!r} is not a store; give a SQLite file or a PostgreSQL URL")

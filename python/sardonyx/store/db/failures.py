@@ -6,7 +6,7 @@ import logging
 import random
 import time
 from collections.abc import Callable
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from sqlalchemy import PrimaryKeyConstraint, UniqueConstraint, exc
 
@@ -39,14 +39,13 @@ _PAUSE_SECONDS = 0.01
 _OUTAGE_SECONDS = 120.0
 """How long `OutageWaiter` waits for the database, as in a switchover."""
 _RECONNECT_SECONDS = 1.0
-_T = TypeVar("_T")
 
 
 class ConflictError(exc.TimeoutError):
     """What a transaction has decided is outdated by another writer's commit. If that lasts, the store is too busy."""
 
 
-def retried(work: Callable[[], _T]) -> _T:
+def retried[T](work: Callable[[], T]) -> T:
     """Call a function again while its transaction ends in a conflict or a deadlock, some dozen times at most."""
     for attempt in range(1, _ATTEMPTS):
         try:
@@ -75,7 +74,7 @@ class OutageWaiter:
         else:
             time.sleep(_RECONNECT_SECONDS)
 
-    def call(self, work: Callable[[], _T]) -> _T:
+    def call[T](self, work: Callable[[], T]) -> T:
         """Call a function until it succeeds; raises as `wait` does."""
         while True:
             try:

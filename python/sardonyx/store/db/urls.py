@@ -50,7 +50,7 @@ def _is_ambiguous(url: str, parsed: sa.URL) -> bool:
 def _by_sqlalchemy(url: str) -> sa.URL | None:
     try:
         parsed = sa.make_url(url)
-    except (sa.exc.ArgumentError, ValueError):
+    except sa.exc.ArgumentError, ValueError:
         return None
     # With `@`, the host has a part of the password, which the driver's errors would show.
     return None if re.search(r"@|^%|\]", parsed.host or "") else parsed
@@ -61,7 +61,7 @@ def _by_libpq(url: str) -> sa.URL | None:
 
     try:
         options = {name: str(value) for name, value in psycopg.conninfo.conninfo_to_dict(url).items() if value}
-    except (psycopg.ProgrammingError, UnicodeError):  # libpq's message may quote the password
+    except psycopg.ProgrammingError, UnicodeError:  # libpq's message may quote the password
         return None
     user, password, database = (options.pop(name, None) for name in ("user", "password", "dbname"))
     hosts, ports = (options.pop(name, "").split(",") for name in ("host", "port"))

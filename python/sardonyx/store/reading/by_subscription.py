@@ -6,7 +6,7 @@ the subscription's notifications lie at the other end.
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.ext.compiler import compiles
@@ -17,7 +17,6 @@ from sardonyx.store import tables
 
 __all__ = ["by_subscription"]
 
-_Query = TypeVar("_Query", bound=sa.Select[*tuple[Any, ...]])
 _notification = tables.notification.c
 
 
@@ -33,7 +32,9 @@ def _only(element: _Only, compiler: SQLCompiler, **options: Any) -> str:
     return f"ANY (ARRAY[{value}])" if compiler.dialect.name == "postgresql" else value
 
 
-def by_subscription(query: _Query, subscription_id: str | sa.ColumnElement[str], *, newest: bool) -> _Query:
+def by_subscription[Query: sa.Select[*tuple[Any, ...]]](
+    query: Query, subscription_id: str | sa.ColumnElement[str], *, newest: bool
+) -> Query:
     """A query on `notification`, restricted to a stored id, and ordered by number."""
     order = (each.desc() if newest else each for each in (_notification.subscription_id, _notification.number))
     return query.where(_notification.subscription_id == _Only(subscription_id)).order_by(*order)

@@ -177,7 +177,7 @@ def _tolerate_times(connection: Any, _record: object) -> None:
         def load(loader: Any, data: bytes) -> object:
             try:
                 return strict.load(loader, data)
-            except (psycopg.DataError, NotImplementedError):  # the latter for an unusual `IntervalStyle`
+            except psycopg.DataError, NotImplementedError:  # the latter for an unusual `IntervalStyle`
                 return bytes(data)
 
         return type(strict.__name__, (strict,), {"load": load})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import Any, TypeAlias
+from typing import Any
 
 from sardonyx.system.locations import is_remote, local_path
 from sardonyx.system.storage import hadoop
@@ -12,7 +12,7 @@ from sardonyx.system.storage.remote import RemoteFolder
 
 __all__ = ["Folder", "LocalFolder", "Location", "open_folder"]
 
-Location: TypeAlias = str | os.PathLike[str] | Folder
+type Location = str | os.PathLike[str] | Folder
 
 
 def open_folder(location: Location, what: str, spark: Any = None, *, exclusive: bool = False) -> Folder:

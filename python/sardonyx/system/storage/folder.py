@@ -115,13 +115,13 @@ class LocalFolder(Folder):
     def names(self) -> list[str]:
         try:
             return os.listdir(self.path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
     def read(self, name: str) -> bytes | None:
         try:
             return (self.path / name).read_bytes()
-        except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+        except FileNotFoundError, NotADirectoryError, IsADirectoryError:
             return None
         except PermissionError:
             if (self.path / name).is_dir():  # Windows has no error of its own for a folder

@@ -56,7 +56,7 @@ class SealedTable:
         try:
             seal = json.loads(value or b"")
             generation, self.is_broken = int(seal["generation"]), int(seal["hash"], 16) != self._hash
-        except (ValueError, LookupError, TypeError, OverflowError):
+        except ValueError, LookupError, TypeError, OverflowError:
             self.is_broken = True
         if not self.is_broken:
             self.generation = generation

@@ -139,7 +139,7 @@ def _smtp_fault(error: BaseException | None, code: int, text: str) -> Fault:
 def _json(response: Any) -> Any:
     try:
         return response.json()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -177,6 +177,6 @@ def seconds_until_reset(response: Any) -> float:
         return 0
     try:
         seconds = float(response.headers.get("X-RateLimit-Reset-After") or response.headers["X-RateLimit-Reset"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return 0
     return max(0, seconds - time.time() if seconds > 1e9 else seconds)  # a Unix time, or a duration

@@ -114,7 +114,7 @@ class NumberedSource(Source):
         """The number of a file that was found beyond a gap."""
         self._searched_at: datetime | None = None
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """One batch for each file that is new."""
         try:
             newest, first = await self._newest(), self._settings.first

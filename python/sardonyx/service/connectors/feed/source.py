@@ -152,7 +152,7 @@ class FeedSource(Source):
         self._not_before: dict[str, datetime] = {}
         """Links that sent `Retry-After`."""
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Poll once. The last batches have the marks of what is published, and what went wrong with the rest."""
         self.delay_seconds, memory = 0, self._memory
         conditions = {"If-None-Match": memory.etag, "If-Modified-Since": memory.last_modified}
@@ -183,7 +183,7 @@ class FeedSource(Source):
             more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
             yield MessageBatch(problem=self._mask_error(errors[0]) + more)
 
-    def _steps(self, response: Response, contents: Contents, known: set[str]) -> AsyncGenerator[MessageBatch, None]:
+    def _steps(self, response: Response, contents: Contents, known: set[str]) -> AsyncGenerator[MessageBatch]:
         """The batches for what a response holds."""
         memory, repairs = self._memory, " ".join(sorted(contents.repairs)) or None
         if repairs not in (None, memory.repairs):
@@ -219,7 +219,7 @@ class FeedSource(Source):
             return dict(zip(numbered(fingerprint(each.message or b"") for each in found), found, strict=True))
         return {fingerprint(it.content if isinstance(it.content, bytes) else it.message or b""): it for it in found}
 
-    async def _messages(self, found: Mapping[str, Extracted]) -> AsyncGenerator[MessageBatch, None]:
+    async def _messages(self, found: Mapping[str, Extracted]) -> AsyncGenerator[MessageBatch]:
         """The JSON messages that are new. The runner extracts their documents."""
         name, known = self._id, self._memory.items
         if alone := [(key, each) for key, each in found.items() if not each.suffix]:
@@ -272,7 +272,7 @@ class FeedSource(Source):
             self._intake.repeats.check_unwrapped(self._stream, name, envelope, new)
         return contents, published
 
-    async def _whole(self, now: str, payloads: Mapping[str, bytes | str | None]) -> AsyncGenerator[MessageBatch, None]:
+    async def _whole(self, now: str, payloads: Mapping[str, bytes | str | None]) -> AsyncGenerator[MessageBatch]:
         """All documents of a response, by their names, whenever its hash `now` has changed."""
         name = self._id
         # The hash of what it said, and the last number of a document when that was published.
@@ -288,7 +288,7 @@ class FeedSource(Source):
         yield MessageBatch(marks={name: mark})
         self._memory.retain({name})
 
-    async def _parts(self, contents: Contents, published: set[str], url: str) -> AsyncGenerator[MessageBatch, None]:
+    async def _parts(self, contents: Contents, published: set[str], url: str) -> AsyncGenerator[MessageBatch]:
         """The unknown entries and documents, without those that an earlier release has `published`.
 
         Failed links are added to `contents.errors`.
@@ -343,7 +343,7 @@ class FeedSource(Source):
             return marks, [each for key, each in new.items() if key not in reformatted], 0
         return marks, list(new.values()), len(reformatted)
 
-    async def _entries(self, new: _Entries, backlog: Collection[str]) -> AsyncGenerator[MessageBatch, None]:
+    async def _entries(self, new: _Entries, backlog: Collection[str]) -> AsyncGenerator[MessageBatch]:
         """Entries as documents, the backlog first."""
         count = max(len(new), 1) if self._intake.orders_polls else _ENTRIES_AT_A_TIME
         for is_backlog in (True, False):
@@ -376,7 +376,7 @@ class FeedSource(Source):
         url: str,
         failed: dict[str, str],
         marks: dict[str, str | None],
-    ) -> AsyncGenerator[MessageBatch, None]:
+    ) -> AsyncGenerator[MessageBatch]:
         """The documents that entries carry or link to.
 
         The error of each entry that fails is added to `failed`, and the changes to the marks of links to `marks`.
@@ -390,7 +390,7 @@ class FeedSource(Source):
             links |= {
                 entry.fingerprint: to for (entry, _), to in zip(batch, targets, strict=True) if isinstance(to, str)
             }
-            outcomes = await asyncio.gather(*map(self._linked, (entry for entry, _ in batch), targets))
+            outcomes = await asyncio.gather(*map(self._linked, (entry for entry, _ in batch), targets, strict=False))
             documents: dict[bool, list[Document]] = {True: [], False: []}
             for (entry, _), outcome in zip(batch, outcomes, strict=True):
                 if isinstance(outcome, str):

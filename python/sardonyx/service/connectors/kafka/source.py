@@ -75,7 +75,7 @@ class TopicSource(KafkaLink):
         self._named = NamedStreams(context)
         self.other_streams = self._named.names
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """The records after the committed offsets; see `Reader.open`."""
         await self._open()
         while True:

@@ -86,7 +86,7 @@ class BrokerSource(Source):
         if settings.drop_equal:
             self.duplicates_advice = None
 
-    async def batches(self) -> AsyncGenerator[MessageBatch, None]:
+    async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Connect, and yield what arrives."""
         while True:
             # Brokers give a message up after some redeliveries, so the store must work before the next connection.
@@ -144,7 +144,7 @@ class BrokerSource(Source):
             text = "messages of the seconds in which an earlier session was emptied may be published twice"
             self._report("overlap", text)
 
-    async def _read(self, link: Link, inbox: Inbox) -> AsyncGenerator[MessageBatch, None]:
+    async def _read(self, link: Link, inbox: Inbox) -> AsyncGenerator[MessageBatch]:
         """The batches of one connection. They end when the source needs a new connection."""
         full_at = time.monotonic()
         while not self._sessions.needs_another_link:

@@ -201,7 +201,7 @@ async def _start(response: aiohttp.ClientResponse) -> str:
         async with asyncio.timeout(_TEXT_SECONDS):
             while len(data) < _ANSWER_BYTES and (more := await response.content.read(_ANSWER_BYTES - len(data))):
                 data += more
-    except (aiohttp.ClientError, OSError):
+    except aiohttp.ClientError, OSError:
         response.close()
     if len(data) == _ANSWER_BYTES:
         response.close()

@@ -148,7 +148,7 @@ def router(pages: Pages) -> APIRouter:
                 "documents-new.html", page=page, columns=columns, filters=filters
             )
 
-        async def new_rows() -> AsyncGenerator[str, None]:
+        async def new_rows() -> AsyncGenerator[str]:
             # After an interruption, the browser sends the id of its last event.
             last, quiet = filters.after if last_event_id is None else last_event_id, 0
             while not account.stages.log.is_closed:

@@ -114,7 +114,7 @@ class OvertakingSearch:
                 ended = {int(number) for _, number in alone - both}
                 found = _first_of_their_keys(ended, stored, wording)
                 is_complete &= chains is None or {int(number) for _, number in alone}.issuperset(requests)
-            except (SardonyxError, TimeoutError):  # `SardonyxError` if the join has just been suspended
+            except SardonyxError, TimeoutError:  # `SardonyxError` if the join has just been suspended
                 is_complete = False
             allowance.take(time.thread_time() - started, may_owe=True)
         if not is_complete:
@@ -152,7 +152,7 @@ class OvertakingSearch:
             alone = _absences(broker, subscription_id, asked, started + seconds)
             ended = alone - _absences(broker, subscription_id, earlier + asked, started + seconds)
             return {int(number) for _, number in alone} - {int(number) for _, number in ended}
-        except (SardonyxError, TimeoutError):  # `SardonyxError` if the join has just been suspended
+        except SardonyxError, TimeoutError:  # `SardonyxError` if the join has just been suspended
             return set()
         finally:
             allowance.take(time.thread_time() - started, may_owe=True)

@@ -114,7 +114,7 @@ def _outlines() -> Any:
     """The module that makes outlines, if the worker has its extra."""
     try:
         from sardonyx.publishing import outlines
-    except (ImportError, MissingExtraError):
+    except ImportError, MissingExtraError:
         logging.getLogger("sardonyx").warning(
             "a subscription has an area or once_per, so all public alerts are forwarded whole; install the extra "
             "`service` on the executors to forward only the ids, areas and keys of unwanted ones"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 from enum import IntEnum
-from typing import Any, TypeAlias
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.ext.compiler import compiles
@@ -18,8 +18,8 @@ from sardonyx.store.scope import NOTICES, TENANT_NOTICES
 
 __all__ = ["Counts", "Kind", "attempted", "document_of", "matched", "minute_of", "notified", "received", "without_jit"]
 
-Counts: TypeAlias = sa.Select[*tuple[Any, ...]]
-_Condition: TypeAlias = sa.ColumnElement[bool]
+type Counts = sa.Select[*tuple[Any, ...]]
+type _Condition = sa.ColumnElement[bool]
 
 _document = tables.document.c
 _notification = tables.notification.c

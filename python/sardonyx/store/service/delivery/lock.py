@@ -119,7 +119,7 @@ class ServiceLock:
         while not self._released.wait(HEARTBEAT_SECONDS):
             try:
                 self.attempt()
-            except (sa.exc.DBAPIError, SettingsError):
+            except sa.exc.DBAPIError, SettingsError:
                 continue  # the service's own statements report it
 
     def _renew_or_take(self, engine: sa.Engine) -> str | None:
