@@ -63,7 +63,7 @@ impl Parsed {
     ) -> Option<Parsed> {
         let bytes = tree_bytes + size_of::<Parsed>();
         let more = |kept: usize| Some(kept + bytes).filter(|total| *total <= ALL_BYTES);
-        KEPT_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok()?;
+        KEPT_BYTES.try_update(Ordering::Relaxed, Ordering::Relaxed, more).ok()?;
         Some(Parsed { outcome: outcome().map(Mutex::new), limits: limits.clone(), bytes })
     }
 

@@ -22,7 +22,7 @@ pub struct Serializer<'a> {
     /// Declarations in scope: prefix and URI, inner ones last.
     scope: Vec<(Cow<'a, str>, &'a str)>,
     /// Open elements: qualified name, and how many declarations were in scope before.
-    open: SmallVec<[(&'a str, &'a str, usize); 4]>,
+    open: SmallVec<(&'a str, &'a str, usize), 4>,
     /// Whether the start tag of the innermost element is still open.
     in_tag: bool,
     /// Number of the next prefix to be made up.
@@ -216,7 +216,7 @@ impl<'a> Serializer<'a> {
     pub fn copy_nodes(&mut self, document: &'a Document, nodes: impl Iterator<Item = NodeId>) {
         let base = self.open.len();
         // Last node inside each element opened here.
-        let mut ends: SmallVec<[NodeId; 16]> = SmallVec::new();
+        let mut ends: SmallVec<NodeId, 16> = SmallVec::new();
         for id in nodes {
             if self.most.is_some_and(|most| self.out.len() > most) {
                 break;

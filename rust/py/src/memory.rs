@@ -63,8 +63,7 @@ unsafe impl GlobalAlloc for Allocator {
 
 /// Gives memory that a build has freed back to the system, instead of keeping it for the next one.
 pub(crate) fn give_back() {
-    // SAFETY: takes no pointers; documented as callable at any time from any thread.
-    unsafe { libmimalloc_sys::mi_collect(true) }
+    mimalloc::collect(true);
 }
 
 /// Returns freed memory to the operating system.

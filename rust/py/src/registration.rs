@@ -105,7 +105,7 @@ impl Columns {
 
     /// The id, query and language of a row, or why it is refused.
     fn required(&self, row: usize) -> Result<(&str, &str, Language), Fields> {
-        let query = Some(self.queries.value(row)).filter(|_| self.queries.is_valid(row));
+        let query = self.queries.is_valid(row).then(|| self.queries.value(row));
         let (Some(id), Some(query)) = (self.id(row), query) else {
             return Err(invalid("subscription_id and query must both be given"));
         };

@@ -98,7 +98,7 @@ impl<'d> Follower<'_, 'd> {
                         let items = self.items(value, &context.0)?;
                         let values = match binder {
                             Binder::Let => vec![items],
-                            _ => items.into_iter().map(|item| Sequence::from_buf([item])).collect(),
+                            _ => items.into_iter().map(|item| Sequence::from([item])).collect(),
                         };
                         for value in values {
                             self.evaluator.bind(slot, Ok(value));

@@ -25,7 +25,7 @@ const MOST_OPERANDS: usize = 16;
 /// The cost of deriving a conversion, for each cell of its query.
 const DERIVING: u32 = 16;
 
-type Constants = SmallVec<[StoredConstant; 4]>;
+type Constants = SmallVec<StoredConstant, 4>;
 
 /// A conversion that is tried at every node of some name, whatever the way to the node.
 #[derive(Debug)]
@@ -207,7 +207,7 @@ impl Screens {
         };
         let mut is_complete = true;
         for own in self.contexts(document, symbols).chunk_by(|a, b| a.0 == b.0) {
-            let nodes: SmallVec<[NodeId; 16]> = own.iter().map(|(_, node)| *node).collect();
+            let nodes: SmallVec<NodeId, 16> = own.iter().map(|(_, node)| *node).collect();
             match search.screen(&self.screens[own[0].0 as usize], &nodes, report) {
                 Ok(found_all) => is_complete &= found_all,
                 Err(_) => return false,

@@ -16,7 +16,7 @@ struct Branch {
     children: Vec<(Step, usize)>,
     /// The symbol, kind and branch of each of these steps, by the low bits of the symbol. Symbols are consecutive numbers,
     /// so they need no hash function.
-    buckets: Vec<SmallVec<[(Symbol, NodeKind, u32); 1]>>,
+    buckets: Vec<SmallVec<(Symbol, NodeKind, u32), 1>>,
     /// A branch without a step of its own, for the next steps that overlap with one of the `children`.
     overflow: Option<usize>,
     /// The kinds of nodes that the next steps select, as a bit set.

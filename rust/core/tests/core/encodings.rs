@@ -109,7 +109,7 @@ fn ill_formed_sequences_are_errors_with_a_position() {
         (declared("Shift_JIS", b"\x93\xFA\x81"), 47),
         (declared("EUC-KR", b"\xFF"), 43),
         (utf_16("\u{FEFF}<r>", false).into_iter().chain([0, 0xD8, b'<', 0]).collect(), 4),
-        (utf_16("\u{FEFF}<r/>", false).into_iter().chain([b' ']).collect(), 5),
+        (utf_16("\u{FEFF}<r/>", false).into_iter().chain(*b" ").collect(), 5),
     ] {
         let error = read(&input).unwrap_err();
         assert_eq!(error.kind, DocumentErrorKind::Encoding, "{error}");

@@ -80,7 +80,7 @@ impl Kernel for &mut Reading<'_> {
 
     #[inline(always)]
     fn run<S: Simd>(self, simd: S) -> Outcome {
-        let mut open = SmallVec::<[Open; 32]>::new();
+        let mut open = SmallVec::<Open, 32>::new();
         let mut name = self.name(JSON_ROOT, Usage::Element, 0)?;
         loop {
             let has_key = matches!(open.last(), Some(Open::Object));
@@ -263,7 +263,7 @@ impl Reading<'_> {
     /// Reads a key that has escapes in JSON, or needs them in XML.
     #[inline(never)]
     fn escaped_key(&mut self) -> Outcome<u32> {
-        let (offset, mut key, mut count) = (self.at, SmallVec::<[u32; 32]>::new(), 0);
+        let (offset, mut key, mut count) = (self.at, SmallVec::<u32, 32>::new(), 0);
         self.at += 1;
         while let Some(code) = self.code_point()? {
             count += 1;

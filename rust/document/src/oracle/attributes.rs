@@ -72,6 +72,7 @@ fn explain<'t>(error: &AttrError, tag: &'t str, end: usize) -> (&'t str, usize, 
     let rest = &tag[at..];
     let name = &rest[..rest.bytes().position(|byte| byte == b'=' || is_space(byte)).unwrap_or(rest.len())];
     let fault = match error {
+        AttrError::ExpectedName(place) => (*place, "an attribute name expected before '='".into()),
         AttrError::ExpectedEq(place) => (*place, format!("'=' and a quoted value expected after '{name}'")),
         AttrError::ExpectedQuote(_, quote) => {
             let value = memchr::memchr(*quote, rest.as_bytes()).map_or(rest.len(), |quote| quote + 1);

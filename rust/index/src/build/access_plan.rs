@@ -57,7 +57,7 @@ pub(super) struct AccessPlan {
     /// The position of the chosen predicate in [`access_predicates`], or [`NO_ACCESS`].
     pub(super) number: u16,
     /// The atoms under which each row is posted.
-    pub(super) atoms: SmallVec<[Atom; 1]>,
+    pub(super) atoms: SmallVec<Atom, 1>,
     /// Whether the access predicate is equivalent to the filter.
     pub(super) exact: bool,
     /// See [`Signature::is_looked_up`](crate::Signature::is_looked_up).
@@ -115,7 +115,7 @@ impl SegmentBuilder {
         let query = Query { cells: &self.cells, root: signature.root };
         let unindexed = AccessPlan { number: NO_ACCESS, ..AccessPlan::default() };
         let Some(first) = rows.first() else { return unindexed };
-        let constants: SmallVec<[ConstantRef<'_>; 8]> =
+        let constants: SmallVec<ConstantRef<'_>, 8> =
             (0..signature.slots).map(|slot| self.constant(*first, slot)).collect();
         let pattern = Pattern::new(&query, &constants);
         let hash = |atom: &Atom| {
@@ -189,7 +189,7 @@ impl SegmentBuilder {
             plan.circuit = circuit(plan.join.as_ref());
         }
         let alternatives = |atom: &Atom| atom.test.alternatives().map(|test| Atom { test, ..atom.clone() }).collect();
-        plan.atoms = atoms.into_iter().flat_map(|atom| -> SmallVec<[Atom; 1]> { alternatives(atom) }).collect();
+        plan.atoms = atoms.into_iter().flat_map(|atom| -> SmallVec<Atom, 1> { alternatives(atom) }).collect();
         plan
     }
 

@@ -48,7 +48,7 @@ struct ResolvedPlan {
     access_number: u16,
     exact: bool,
     is_looked_up: bool,
-    atoms: SmallVec<[(TrieNode, AtomTest); 1]>,
+    atoms: SmallVec<(TrieNode, AtomTest), 1>,
     guards: Vec<(TrieNode, AtomTest)>,
     join: Option<ResolvedJoin>,
     circuit: Option<Box<ResolvedCircuit>>,

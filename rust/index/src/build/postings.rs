@@ -29,7 +29,7 @@ pub(super) struct PostingKey {
     value: u64,
 }
 
-pub(super) type ProbeKeys = SmallVec<[u64; 2]>;
+pub(super) type ProbeKeys = SmallVec<u64, 2>;
 
 /// Differs from every real key, since no trie node has so high a number.
 const NO_KEY: u64 = u64::MAX;

@@ -26,7 +26,7 @@ pub struct Failure {
 pub struct Matches {
     /// Pairs of a segment's position and its satisfied subscriptions. A segment may occur several times, but never
     /// without subscriptions.
-    pub segments: SmallVec<[(u32, Vec<Range<u32>>); 1]>,
+    pub segments: SmallVec<(u32, Vec<Range<u32>>), 1>,
     pub failures: Vec<Failure>,
 }
 

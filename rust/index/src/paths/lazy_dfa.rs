@@ -27,7 +27,7 @@ const UNKNOWN: u32 = u32::MAX;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct InputClass {
     kind: EdgeKind,
-    tests: SmallVec<[Symbol; 4]>,
+    tests: SmallVec<Symbol, 4>,
 }
 
 impl InputClass {
@@ -233,7 +233,7 @@ impl<T> PathCache<T> {
         attach: &mut impl FnMut(&[TrieNode]) -> T,
     ) -> StateId {
         let input = &self.inputs[class as usize];
-        let mut edges: SmallVec<[Edge; 5]> = SmallVec::new();
+        let mut edges: SmallVec<Edge, 5> = SmallVec::new();
         match input.kind {
             EdgeKind::Computed => edges.extend(input.tests.iter().map(|number| Edge::computed(*number))),
             EdgeKind::Text => edges.push(Edge::TEXT),

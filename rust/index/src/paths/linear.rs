@@ -100,7 +100,7 @@ const MAX_EDGES: usize = 256;
 /// value selects the document node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinearPath {
-    pub edges: SmallVec<[Edge; 12]>,
+    pub edges: SmallVec<Edge, 12>,
     /// The path ends in `//`, whose edge is added together with the next step.
     has_pending_gap: bool,
     /// Whether a step could not be followed; the edges are then only a necessary condition.

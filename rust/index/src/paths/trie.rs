@@ -176,7 +176,7 @@ mod tests {
         let mut trie = TrieBuilder::default();
         let mut insert = |edges: &Vec<Edge>| {
             let mut path = LinearPath::default();
-            path.edges.extend_from_slice(edges);
+            path.edges.extend_from_slice_copy(edges);
             trie.insert(&path)
         };
         let nodes: Vec<TrieNode> = paths.iter().map(&mut insert).collect();

@@ -14,7 +14,7 @@ const MAX_OFFERED_GROUPS: usize = 3;
 /// each of the atoms, and the matcher ignores the row unless a document satisfies one of them.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AccessPredicate<'p> {
-    pub(crate) atoms: SmallVec<[&'p Atom; 1]>,
+    pub(crate) atoms: SmallVec<&'p Atom, 1>,
     /// Whether the disjunction is equivalent to the filter, so that a candidate needs no further test.
     pub(crate) exact: bool,
     pub(crate) has_implied_leaves: bool,
@@ -34,7 +34,7 @@ impl AccessPredicate<'_> {
 pub(crate) fn access_predicates<'p>(pattern: &'p Pattern) -> Vec<AccessPredicate<'p>> {
     let conjunctions = &pattern.conjunctions;
     let access = |leaves: &[&'p Leaf]| {
-        let mut atoms = SmallVec::<[&'p Atom; 1]>::new();
+        let mut atoms = SmallVec::<&'p Atom, 1>::new();
         for leaf in leaves {
             if !atoms.contains(&&leaf.atom) {
                 atoms.push(&leaf.atom);

@@ -19,7 +19,7 @@ pub enum ComputedValue {
     First(ExprId),
     /// The values of the nodes reached by steps that the automaton cannot follow. Each pair is a half-open range of
     /// steps; the ranges are concatenated, and their predicates are ignored.
-    Along(SmallVec<[(StepId, StepId); 2]>),
+    Along(SmallVec<(StepId, StepId), 2>),
     /// The node's position among the siblings that pass the node test of this step.
     Position(StepId),
 }
@@ -125,7 +125,7 @@ impl SlotCollector<'_> {
         if let Some(slot) = cell.slot() {
             self.slots |= 1u64.checked_shl(slot)?;
         }
-        let mut children = SmallVec::<[u32; 3]>::new();
+        let mut children = SmallVec::<u32, 3>::new();
         cell.map_references(|child| {
             children.push(child);
             child

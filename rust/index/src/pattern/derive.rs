@@ -12,7 +12,7 @@ use sardonyx_query::ir::cells::{
     Axis, CompareOp, ConstantRef, Expr, ExprId, Function, ListId, NONE, PathStart, Query, StepId,
 };
 use sardonyx_query::ir::semantics::{Type, static_type};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 /// Steps beyond this limit get no branch, because each conjunction holds a copy of all branches.
 const MAX_BRANCHES: usize = 128;
@@ -264,7 +264,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
                 if let (Expr::Path(PathStart::Context, first), Some(test)) =
                     (self.query.expr(nodes), value_test(op, self.query.expr(value)))
                 {
-                    dnf.add(&context.leaf(Some(ComputedValue::Along(smallvec![steps, (first, NONE)])), test));
+                    dnf.add(&context.leaf(Some(ComputedValue::Along(SmallVec::from([steps, (first, NONE)]))), test));
                 }
             }
             _ => {}

@@ -145,7 +145,7 @@ impl<'a> ComputedValues<'a> {
     }
 
     /// The expression of a computed value, and its constants by slot.
-    pub(crate) fn get(&self, number: u32, strings: &Strings<'a>) -> (Query<'a>, SmallVec<[ConstantRef<'a>; 4]>) {
+    pub(crate) fn get(&self, number: u32, strings: &Strings<'a>) -> (Query<'a>, SmallVec<ConstantRef<'a>, 4>) {
         let [start, end] = [0, 1].map(|next| self.records[number as usize + next]);
         let cells = &self.cells[start.cells as usize..end.cells as usize];
         let constants = &self.constants[start.constants as usize..end.constants as usize];

@@ -605,7 +605,7 @@ pub(crate) fn write_symbols(symbols: &Symbols) -> Vec<u8> {
 
 fn read_symbols(bytes: &[u8]) -> Read<Symbols> {
     let mut symbols = Symbols::default();
-    for fields in read_texts(bytes)?.chunks_exact(3) {
+    for fields in read_texts(bytes)?.as_chunks::<3>().0 {
         symbols.intern(match fields[0] {
             "0" => NameTest::Expanded(fields[1], fields[2]),
             "1" => NameTest::Local(fields[2]),

@@ -29,7 +29,7 @@ pub(super) const ALL_DEFERRED_KEY: u64 = 0xdefe_44ed_defe_44ed;
 const COPIES_KEY: u64 = 0xc0b1_e5c0_b1e5_c0b1;
 
 /// The record of a partner, the watermark until which it is held, and the index keys of its copy.
-type HeldRecord<'s> = (&'s [u8], i64, SmallVec<[u64; 4]>);
+type HeldRecord<'s> = (&'s [u8], i64, SmallVec<u64, 4>);
 
 /// What one batch knows about the deferred tuples in its segments.
 #[derive(Debug)]
@@ -58,11 +58,11 @@ impl Shard {
     /// Returns the keys and roles by which `JOIN` and `FOLLOWED BY` pair a tuple.
     fn pair_keys(&self, tuple: &(&Tuple, &Values)) -> impl Iterator<Item = (PartitionKey, usize)> + use<> {
         let keys = self.owned_keys(&self.plan, tuple).into_iter().map(|(key, role, _)| (key, role));
-        keys.filter(|(_, role)| *role != DEADLINE_ROLE).collect::<SmallVec<[_; 4]>>().into_iter()
+        keys.filter(|(_, role)| *role != DEADLINE_ROLE).collect::<SmallVec<_, 4>>().into_iter()
     }
 
     /// The keys by which the next step of a chain finds the pairs of a tuple.
-    fn next_step_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[PartitionKey; 4]> {
+    fn next_step_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<PartitionKey, 4> {
         if !self.is_serial() {
             return self.pair_keys(tuple).map(|(key, _)| key).collect();
         }
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// Returns the distinct keys of a tuple's own step and of its next steps.
-    fn chain_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[PartitionKey; 4]> {
+    fn chain_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<PartitionKey, 4> {
         let mut keys = self.next_step_keys(tuple);
         keys.extend(self.pair_keys(tuple).map(|(key, _)| key));
         keys.sort_unstable();
@@ -125,7 +125,7 @@ impl Shard {
         }
         let keys = self.pair_keys(&(tuple, &state.values));
         let keys = keys.map(|(key, _)| key.map_or(ALL_DEFERRED_KEY, |key| index_key(Some(key), DEFERRED_ROLE)));
-        let wanted: SmallVec<[u64; 4]> =
+        let wanted: SmallVec<u64, 4> =
             keys.chain([index_key(None, DEFERRED_ROLE)]).filter(|key| !self.deferred.fetched.contains(key)).collect();
         let loaded = self.load(population, state, wanted.clone(), false, room)?;
         for record in wanted.iter().flat_map(|key| self.tuple_records(*key)) {
@@ -187,7 +187,7 @@ impl Shard {
                 }
             }
             for (hash, record, until) in expiring.into_iter().filter(|(hash, ..)| !held.contains(hash)) {
-                copies.entry(hash).or_insert((record, until, SmallVec::from_slice(&[COPIES_KEY]))).2.push(key);
+                copies.entry(hash).or_insert((record, until, SmallVec::from([COPIES_KEY]))).2.push(key);
             }
         }
         for (record, until, keys) in copies.into_values() {

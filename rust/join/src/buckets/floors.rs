@@ -56,7 +56,7 @@ impl StreamComponents {
 }
 
 /// The floors of one key, each with its component.
-pub(super) type KeyFloors = SmallVec<[(StreamSetId, i64); 1]>;
+pub(super) type KeyFloors = SmallVec<(StreamSetId, i64), 1>;
 
 /// The floors of the loaded keys.
 #[derive(Debug, Default)]

@@ -20,10 +20,10 @@ const MAX_COMBINATIONS: usize = 4096;
 const COMBINATIONS_PER_VALUE: usize = 16;
 
 /// Sorted, distinct keys. `None` for a *wide* tuple, which has too many and is treated as having all.
-pub(super) type TupleKeys = Option<SmallVec<[u64; 2]>>;
+pub(super) type TupleKeys = Option<SmallVec<u64, 2>>;
 
 /// Pairs of a binding's position and a hash.
-pub(super) type BindingHashes = SmallVec<[(u32, u64); 2]>;
+pub(super) type BindingHashes = SmallVec<(u32, u64), 2>;
 
 pub(super) fn key_hash(key: impl Iterator<Item = ValueId>, values: &Values) -> u64 {
     key.map(|value| xxh3_64(values.key(value))).fold(0, u64::wrapping_add)
@@ -176,13 +176,13 @@ impl KeySide {
         let rows = if let [operand] = self.operands[..] {
             tuple.hashes(operand)
         } else {
-            let mut columns: SmallVec<[BindingHashes; 4]> =
+            let mut columns: SmallVec<BindingHashes, 4> =
                 self.operands.iter().map(|operand| tuple.hashes(*operand)).collect();
             let limit =
                 MAX_COMBINATIONS + COMBINATIONS_PER_VALUE * columns.iter().map(BindingHashes::len).sum::<usize>();
             self.root.partial_keys(&mut columns, tuple.bindings(), limit)?
         };
-        let mut keys: SmallVec<[u64; 2]> = rows.into_iter().map(|(_, hash)| hash).collect();
+        let mut keys: SmallVec<u64, 2> = rows.into_iter().map(|(_, hash)| hash).collect();
         keys.sort_unstable();
         keys.dedup();
         Some(keys)
@@ -193,7 +193,7 @@ impl KeyNode {
     /// For each binding of this node, returns the sums of all combinations of hashes at or below it. `choice` numbers
     /// the combinations in a mixed radix. Returns `None` above `limit`, whatever the order of the operands.
     fn partial_keys(&self, columns: &mut [BindingHashes], bindings: &[Binding], limit: usize) -> Option<BindingHashes> {
-        let mut factors: SmallVec<[BindingHashes; 4]> =
+        let mut factors: SmallVec<BindingHashes, 4> =
             self.operands.iter().map(|at| std::mem::take(&mut columns[*at])).collect();
         for (_, child) in &self.children {
             let below = child.partial_keys(columns, bindings, limit)?.into_iter();
@@ -206,7 +206,7 @@ impl KeyNode {
         let mut rows = BindingHashes::new();
         for run in factors[0].chunk_by(|a, b| a.0 == b.0) {
             let binding = run[0].0;
-            let runs: SmallVec<[&[(u32, u64)]; 4]> = factors.iter().map(|factor| run_of(factor, binding)).collect();
+            let runs: SmallVec<&[(u32, u64)], 4> = factors.iter().map(|factor| run_of(factor, binding)).collect();
             let count = runs.iter().fold(1_usize, |count, run| count.saturating_mul(run.len()));
             if count > limit - rows.len() {
                 return None;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The marks of the documents that a result or a tuple depends on.
-pub type Marks = SmallVec<[u64; 2]>;
+pub type Marks = SmallVec<u64, 2>;
 
 #[derive(Debug)]
 struct AdmittedDocument {
@@ -82,7 +82,8 @@ impl DocumentMarks {
 
     /// Computes [`super::batch::MarkedOutcome::error_marks`], given the mark for each document number.
     pub(super) fn error_marks(&self, outcome: &Outcome, by_number: &[u64]) -> Vec<Marks> {
-        let of_refusals = outcome.refused.iter().map(|refused| Marks::from_elem(by_number[refused.number as usize], 1));
+        let of_refusals =
+            outcome.refused.iter().map(|refused| smallvec::from_elem(by_number[refused.number as usize], 1));
         let of_failures = outcome.failures.iter().map(|failure| {
             let documents = failure.subject.iter().flat_map(|subject| &subject.documents);
             let (mut marks, of_trigger) = (self.marks(documents.map(|id| &**id)), by_number[failure.number as usize]);

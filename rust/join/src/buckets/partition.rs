@@ -93,7 +93,7 @@ impl Partition for Shard {
         let is_counted = fetch == FetchKind::ForJoining && tuple.roots.len() == 1;
         let plan = self.plan.clone();
         let (mut index_keys, mut deadline_keys, mut is_wide) =
-            (SmallVec::new(), SmallVec::<[PartitionKey; 2]>::new(), false);
+            (SmallVec::new(), SmallVec::<PartitionKey, 2>::new(), false);
         let (keyed, mut counted) = ((tuple, &state.values), None);
         for (key, role, side) in self.owned_keys(&plan, &keyed) {
             is_wide |= key.is_none();
@@ -208,7 +208,7 @@ impl Partition for Shard {
         self.is_certainly_suppressed(result, has_burst, cost)
     }
 
-    fn timeline_keys(&self, group: QuietId, key_hash: u64) -> SmallVec<[u64; 1]> {
+    fn timeline_keys(&self, group: QuietId, key_hash: u64) -> SmallVec<u64, 1> {
         self.plan
             .quiet_names
             .of_group((group, self.is_serial()))

@@ -388,15 +388,10 @@ pub(crate) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
     let mut reader = Reader::new(record);
     let version = word(reader.take(24)?, 2);
     let source = names.source_of(record).ok_or(Malformed("a tuple has an unknown source"))?;
-    let (mut stored_roots, mut latest) = (SmallVec::<[_; 1]>::new(), i64::MIN);
+    let (mut stored_roots, mut latest) = (SmallVec::<_, 1>::new(), i64::MIN);
     for _ in 0..reader.read_u32()? {
         let identity = read_identity(&mut reader)?;
-        stored_roots.push((
-            identity,
-            reader.read_u32()?,
-            reader.option(read_text)?,
-            SmallVec::<[StreamSetId; 2]>::new(),
-        ));
+        stored_roots.push((identity, reader.read_u32()?, reader.option(read_text)?, SmallVec::<StreamSetId, 2>::new()));
         latest = latest.max(identity.0);
     }
     let bindings = reader.list(|reader| {

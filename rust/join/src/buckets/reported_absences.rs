@@ -29,7 +29,7 @@ pub(super) struct StoredAbsences {
     /// The absences that the engine has yet to take.
     pub(super) loaded: Vec<ReportedAbsence>,
     /// The records of this batch, each with its index keys.
-    new_records: Map<Vec<u8>, SmallVec<[u64; 3]>>,
+    new_records: Map<Vec<u8>, SmallVec<u64, 3>>,
 }
 
 impl StoredAbsences {

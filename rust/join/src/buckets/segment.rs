@@ -161,7 +161,7 @@ impl Segment {
     }
 
     /// Returns each record with its index keys, except the records that are listed under a `void` mark (`marks.rs`).
-    pub(super) fn records(&self, void: &[u64]) -> impl Iterator<Item = (&[u8], SmallVec<[u64; 4]>)> {
+    pub(super) fn records(&self, void: &[u64]) -> impl Iterator<Item = (&[u8], SmallVec<u64, 4>)> {
         let dropped: Set<usize> = void.iter().flat_map(|mark| self.find(*mark)).collect();
         let pairs = self.pairs().iter().map(|pair| (word(pair, 1) as usize, word(pair, 0)));
         let mut pairs: Vec<(usize, u64)> = pairs.filter(|(offset, _)| !dropped.contains(offset)).collect();

@@ -47,7 +47,7 @@ pub(super) const DEADLINE_ROLE: usize = 2;
 
 /// The number of a record's segment, and the record's offset there.
 type Location = (usize, usize);
-type Locations = SmallVec<[Location; 4]>;
+type Locations = SmallVec<Location, 4>;
 
 /// Combines a partition key (`None` for wide tuples) with a role.
 pub(super) fn index_key(key: Option<u64>, role: usize) -> u64 {
@@ -246,8 +246,8 @@ impl Shard {
         &self,
         plan: &'a PartitionPlan,
         tuple: &'a (&Tuple, &Values),
-    ) -> SmallVec<[(PartitionKey, usize, &'a KeySide); 4]> {
-        let (key_plan, mut owned) = (plan.key_plan(self.is_serial()), SmallVec::<[_; 4]>::new());
+    ) -> SmallVec<(PartitionKey, usize, &'a KeySide), 4> {
+        let (key_plan, mut owned) = (plan.key_plan(self.is_serial()), SmallVec::<_, 4>::new());
         for side in key_plan.sides_of(tuple) {
             let keys = side.keys(tuple);
             for role in (0..=DEADLINE_ROLE).filter(|role| side.roles[*role]) {
@@ -267,11 +267,11 @@ impl Shard {
         owned
             .filter(|(_, role, _)| *role == DEADLINE_ROLE)
             .map(|(key, ..)| key)
-            .collect::<SmallVec<[PartitionKey; 2]>>()
+            .collect::<SmallVec<PartitionKey, 2>>()
             .into_iter()
     }
 
-    fn index_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[u64; 4]> {
+    fn index_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<u64, 4> {
         self.owned_keys(&self.plan, tuple).into_iter().map(|(key, role, _)| index_key(key, role)).collect()
     }
 
@@ -281,7 +281,7 @@ impl Shard {
         &mut self,
         population: &Population,
         state: &mut State,
-        mut index_keys: SmallVec<[u64; 4]>,
+        mut index_keys: SmallVec<u64, 4>,
         is_wide: bool,
         room: usize,
     ) -> Result<Vec<TupleId>, StateFull> {
@@ -298,7 +298,7 @@ impl Shard {
         }
         index_keys.sort_unstable();
         index_keys.dedup();
-        index_keys.retain(|key| !self.fetched.contains(&*key));
+        index_keys.retain(|key| !self.fetched.contains(key));
         check_room(index_keys.iter().filter_map(|key| self.refused_bytes.get(key)).sum())?;
         let mut found = Locations::new();
         for (number, segment) in self.segments.iter().enumerate() {
@@ -369,7 +369,7 @@ impl Shard {
         found.retain(|location| {
             record::is_tuple(record(*location))
                 && record::is_live(&self.plan, is_serial, watermark(record(*location)), record(*location))
-                && !self.loaded.contains(&*location)
+                && !self.loaded.contains(location)
         });
         let mut hashes = Vec::new();
         if is_serial || self.deferred.has_copies {

@@ -24,7 +24,7 @@ pub(crate) fn map_bytes<K: Eq + Hash, V>(map: &SharedMap<K, V>) -> usize {
 }
 
 /// A list of ids that is usually short. It is stored inline, so reading it costs no further cache miss.
-pub type IdList = SmallVec<[u32; 4]>;
+pub type IdList = SmallVec<u32, 4>;
 
 /// Inserts an id into a sorted list, unless the list contains it.
 pub(crate) fn add_sorted(list: &mut IdList, number: u32) {
@@ -165,7 +165,7 @@ pub(crate) struct SharedSymbols {
     /// The kind, URI and local name of each test. Kind 0 has both names, 1 only the local name, and 2 only the URI.
     tests: SharedSlab<(u8, Box<str>, Box<str>)>,
     /// The symbols, by the hash of their test.
-    numbers: SharedMap<u64, SmallVec<[Symbol; 1]>>,
+    numbers: SharedMap<u64, SmallVec<Symbol, 1>>,
     alternatives: Alternatives,
 }
 

@@ -37,8 +37,8 @@ pub(super) struct Delivery {
 #[derive(Debug, Default)]
 pub(super) struct Deliveries<'p> {
     /// The recipients of one query are adjacent.
-    pub(super) recipients: SmallVec<[Recipient<'p>; 2]>,
-    pub(super) list: SmallVec<[Delivery; 2]>,
+    pub(super) recipients: SmallVec<Recipient<'p>, 2>,
+    pub(super) list: SmallVec<Delivery, 2>,
 }
 
 impl<'p> Deliveries<'p> {

@@ -32,7 +32,7 @@ const MERGE_COST: u64 = 10;
 struct EqualResults<'r> {
     group: QuietId,
     first: &'r QueryResult,
-    queries: SmallVec<[QueryMembers<'r>; 1]>,
+    queries: SmallVec<QueryMembers<'r>, 1>,
 }
 
 /// Collects the results of single queries, by quiet group and content.

@@ -79,7 +79,7 @@ impl ResultRenderer {
             }
             (ResultTemplate::Constructed { constructor, blocks }, None) => {
                 let Some(document) = self.parse_roots(result, budget, payer)? else { return Ok(None) };
-                let roots: SmallVec<[NodeId; 4]> = document.children(document.root_element()).collect();
+                let roots: SmallVec<NodeId, 4> = document.children(document.root_element()).collect();
                 let nodes = result.nodes.iter().zip(blocks).map(|(node, block)| {
                     let block = usize::from(*block);
                     let ResultDocument { root, text, .. } = result.documents.get(block)?;

@@ -35,7 +35,7 @@ pub(super) fn mention_keys<'s>(
     node: NodeId,
     remaining: &mut u64,
 ) -> Option<MentionKeys> {
-    let mut names = SmallVec::<[NodeId; 4]>::new();
+    let mut names = SmallVec::<NodeId, 4>::new();
     let (mut keys, mut written) = (Vec::new(), None);
     // `is_argument` tells the arguments of `sx:mentions` from those of `sx:reference`.
     let mut read = |path: PathId, add_keys: fn(&str, &mut Vec<String>), is_argument: bool| {

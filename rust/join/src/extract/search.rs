@@ -122,7 +122,7 @@ fn list_targets(
     let (snapshot, targets, order) = (&worker.snapshot, &mut buffers.targets, &mut buffers.order);
     let id_of = |segment: usize, number: u32| filter_name(&snapshot.segments[segment].segment, number);
     let undecided = matches.failures.iter().map(|failure| (id_of(failure.segment, failure.subscription), false));
-    let (mut ids, mut suspects) = (SmallVec::<[(PatternNodeId, bool); 8]>::new(), BTreeSet::new());
+    let (mut ids, mut suspects) = (SmallVec::<(PatternNodeId, bool), 8>::new(), BTreeSet::new());
     let reads_document = |source| {
         !published.is_derived || matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. })
     };
@@ -312,7 +312,7 @@ impl<'s> DocumentSearch<'s> {
             Reading::Verbatim(expression) => &*population.paths().get(expression).text == ".",
         };
         let values = pattern_node.operands.len();
-        let mentions: SmallVec<[MentionPaths; 1]> = population.parts().mentions_at(pattern_node).collect();
+        let mentions: SmallVec<MentionPaths, 1> = population.parts().mentions_at(pattern_node).collect();
         let counts_texts = has_many_targets || !mentions.is_empty();
         let text_values = if counts_texts { pattern_node.operands.iter().filter(reads_text).count() } else { values };
         let mut known = AncestorMeasures::default();
@@ -400,7 +400,7 @@ impl<'s> DocumentSearch<'s> {
         let min_count = usize::from(!parts.has_only_mentions(&parts.pattern_nodes[id]));
         let mut ranges = Vec::new();
         for node in self.buffers.selected.split_off(0) {
-            let mut columns = SmallVec::<[Vec<Range<usize>>; 1]>::new();
+            let mut columns = SmallVec::<Vec<Range<usize>>, 1>::new();
             for paths in mentions {
                 let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
                 let read = mention_keys(self.population.paths(), *paths, evaluator, node, &mut self.remaining);

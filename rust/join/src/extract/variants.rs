@@ -105,13 +105,13 @@ impl<'s> TestSearch<'s> {
         pattern_node: &PatternNode,
         nodes: &[NodeId],
         above: impl Fn() -> Measures,
-    ) -> SmallVec<[Vec<Option<Measure>>; 4]> {
+    ) -> SmallVec<Vec<Option<Measure>>, 4> {
         let operands = pattern_node.test_operands();
         if operands.is_empty() {
             return SmallVec::new();
         }
         let guarded = self.population.guarded_tests(pattern_node.key.source).into_iter().flatten();
-        let mut by_test = SmallVec::<[_; 4]>::new();
+        let mut by_test = SmallVec::<_, 4>::new();
         for operand in operands {
             let is_guarded = guarded.clone().any(|((_, costly), _)| costly == operand);
             by_test.push(if is_guarded {

@@ -48,7 +48,7 @@ pub struct WitnessValue<'d> {
 pub struct Witness<'d> {
     pub(crate) source: SourceId,
     /// The root comes first, and parents precede children. The bindings of one pattern node are adjacent.
-    pub bindings: SmallVec<[Binding; 4]>,
+    pub bindings: SmallVec<Binding, 4>,
     /// Sorted by operand.
     pub values: Vec<WitnessValue<'d>>,
     /// Set if notifications or derived documents need the XML of the root.

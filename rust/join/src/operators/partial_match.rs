@@ -19,7 +19,7 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct MatchKey {
     pub(crate) source: SourceId,
-    documents: SmallVec<[DocumentId; 4]>,
+    documents: SmallVec<DocumentId, 4>,
     nodes: OutputNodes,
     pub(super) version: u64,
     pub(super) since: u64,
@@ -32,7 +32,7 @@ impl MatchKey {
         MatchKey {
             source,
             documents: left.roots.iter().chain(&right.roots).map(|root| root.document).collect(),
-            nodes: OutputNodes::from_slice(nodes),
+            nodes: OutputNodes::from(&nodes[..]),
             version: left.version.min(right.version),
             since: left.since.max(right.since),
             is_uncertain: state.is_uncertain(left),
@@ -45,7 +45,7 @@ impl MatchKey {
 #[derive(Clone, Debug)]
 pub(crate) struct PartialMatch {
     pub(crate) key: MatchKey,
-    pub(crate) roots: SmallVec<[BlockRoot; 1]>,
+    pub(crate) roots: SmallVec<BlockRoot, 1>,
     pub(super) time: i64,
     pub(super) bindings: Vec<Binding>,
     pub(super) cells: Vec<TupleCell>,

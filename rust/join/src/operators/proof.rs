@@ -444,7 +444,7 @@ impl<'u> Proof<'u> {
         let read = inputs.iter().map(|(variable, column)| {
             self.value(*column, variable.map_or(0, |at| self.chosen[at])).map(|value| values.verbatim(value))
         });
-        let Some(read) = read.collect::<Option<SmallVec<[&str; 4]>>>() else { return Some(false) };
+        let Some(read) = read.collect::<Option<SmallVec<&str, 4>>>() else { return Some(false) };
         let mut remaining = self.cost_limit - self.cost;
         let holds = condition.holds(&read, &mut remaining);
         self.cost = self.cost_limit - remaining;

@@ -13,11 +13,11 @@ use std::sync::Arc;
 pub(crate) struct TimerOutput {
     /// For each absence in `results`, in the same order, a hash of each key value. These serve to recognise belated
     /// replies.
-    pub(crate) absent_keys: Vec<SmallVec<[u64; 2]>>,
+    pub(crate) absent_keys: Vec<SmallVec<u64, 2>>,
     /// The document that failures are attributed to.
     pub(crate) document_id: Option<Arc<str>>,
     pub(crate) results: Vec<QueryResult>,
-    pub(crate) silences: SmallVec<[Silence; 1]>,
+    pub(crate) silences: SmallVec<Silence, 1>,
     /// The pairs of `NEXT` that continue a chain.
     pub(crate) partial_matches: Vec<PartialMatch>,
     /// The engine fills in the document number of each failure.
@@ -32,5 +32,5 @@ pub(crate) struct Silence {
     pub(super) position: usize,
     pub(super) left: TupleId,
     pub(super) awaited: Awaited,
-    pub(super) key: SmallVec<[ValueId; 2]>,
+    pub(super) key: SmallVec<ValueId, 2>,
 }

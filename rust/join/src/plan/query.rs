@@ -42,7 +42,7 @@ pub struct QueryKey {
     /// `None` for a query of one block.
     pub left: Option<SourceId>,
     pub right: SourceId,
-    pub(crate) outputs: SmallVec<[QueryOutput; 2]>,
+    pub(crate) outputs: SmallVec<QueryOutput, 2>,
     /// The bounds of the thresholds in both blocks, sorted, which puts the right side first.
     pub(crate) bounds: Box<[Bound]>,
     pub condition: Option<Condition>,
@@ -293,7 +293,7 @@ pub struct Query {
     pub(crate) step_number: StepNumber,
     /// For a query with deadlines, its subscriptions as sorted `(since, is_intermediate, count)`. `is_intermediate`
     /// means that the query is not their last step.
-    pub(super) versions: SmallVec<[(u64, bool, u32); 1]>,
+    pub(super) versions: SmallVec<(u64, bool, u32), 1>,
     pub(crate) references: PartReferences,
     /// The pattern nodes that extraction must search for.
     pub(super) searched_nodes: IdList,
@@ -301,7 +301,7 @@ pub struct Query {
 }
 
 /// The bounds of all thresholds from the root of a block down to one pattern node.
-pub(crate) type AncestorBounds = SmallVec<[i64; 2]>;
+pub(crate) type AncestorBounds = SmallVec<i64, 2>;
 
 impl Query {
     /// Whether the rule about heartbeats may prevent a pair with equal timestamps.
@@ -352,7 +352,7 @@ impl Query {
                     let Reading::Measure(number) = operand.reading else { return None };
                     (operand.pattern_node == id).then_some((number, bound.min))
                 };
-                let mut local_bounds: SmallVec<[(u32, i64); 2]> = bounds.iter().filter_map(numbered).collect();
+                let mut local_bounds: SmallVec<(u32, i64), 2> = bounds.iter().filter_map(numbered).collect();
                 local_bounds.sort_unstable();
                 let parent = parts.pattern_nodes[id].key.parent;
                 let above = by_node[first..]
@@ -388,5 +388,5 @@ pub(crate) struct WrittenPath {
     pub(crate) pattern_node: PatternNodeId,
     pub(crate) path: PathId,
     /// The optional test for each threshold of `path`. If this is empty, any thresholds are those of the structure.
-    pub(crate) tests: SmallVec<[OperandId; 2]>,
+    pub(crate) tests: SmallVec<OperandId, 2>,
 }

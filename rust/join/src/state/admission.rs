@@ -41,7 +41,7 @@ pub(crate) struct Sighting {
 #[derive(Clone, Debug)]
 pub(crate) struct Lateness {
     /// The stream sets of those joins, sorted.
-    pub(crate) sets: SmallVec<[StreamSetId; 2]>,
+    pub(crate) sets: SmallVec<StreamSetId, 2>,
     /// The largest of their watermarks.
     pub(crate) watermark: i64,
     /// Whether the document has no witness for any other join.

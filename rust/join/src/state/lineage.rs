@@ -19,7 +19,7 @@ const ENTRY_BYTES: usize = 144;
 const MIN_GROWTH: usize = 64;
 
 /// Sorted results of [`source_hash`].
-pub(crate) type Sources = SmallVec<[u64; 2]>;
+pub(crate) type Sources = SmallVec<u64, 2>;
 
 /// Identifies a source. Without a stream, it stands for that id in every stream. The hash is part of stored formats.
 fn source_hash(stream: Option<&str>, id: &str) -> u64 {

@@ -131,7 +131,7 @@ pub(crate) struct State {
     pub(crate) expiry: ExpiryQueues,
     pub(crate) seen: SeenDocuments,
     /// The stored documents that were late for some stream sets, each with those sets, sorted.
-    pub(crate) late_documents: HashMap<DocumentId, SmallVec<[StreamSetId; 2]>, FixedState>,
+    pub(crate) late_documents: HashMap<DocumentId, SmallVec<StreamSetId, 2>, FixedState>,
     /// The tuples of each document that had several witnesses and arrived while any key was hot, for finding the other
     /// matches of that document quickly (`tuples/twins.rs`). Some may have expired.
     siblings: HashMap<DocumentId, Vec<TupleId>, FixedState>,

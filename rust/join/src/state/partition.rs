@@ -136,7 +136,7 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     fn is_suppressed(&self, result: GroupResult<'_>, cost: &mut u64) -> bool;
 
     /// The keys under which the members of a group may have stored entries for the quiet key with this hash.
-    fn timeline_keys(&self, group: QuietId, key_hash: u64) -> SmallVec<[u64; 1]>;
+    fn timeline_keys(&self, group: QuietId, key_hash: u64) -> SmallVec<u64, 1>;
 
     fn has_stored_results(&self, key: u64) -> bool;
 

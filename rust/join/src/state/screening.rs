@@ -7,7 +7,7 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use crate::time::forms::{Ambiguity, TimeForm};
 use smallvec::SmallVec;
 
-pub(crate) type StreamSetIds = SmallVec<[StreamSetId; 4]>;
+pub(crate) type StreamSetIds = SmallVec<StreamSetId, 4>;
 
 /// The stream sets that read some sources, sorted.
 #[inline]

@@ -41,11 +41,11 @@ pub(super) struct StreamTime {
     pub(super) root_path: Option<RootPath>,
     pub(super) clocks: Clocks,
     /// The positions of the stream sets that name this stream.
-    pub(super) readers: SmallVec<[u32; 2]>,
+    pub(super) readers: SmallVec<u32, 2>,
     /// The positions of the stream sets whose clocks follow this stream, sorted.
-    pub(super) followers: SmallVec<[u32; 2]>,
+    pub(super) followers: SmallVec<u32, 2>,
     /// The root paths that have occurred in this stream, sorted.
-    pub(super) found_paths: SmallVec<[StreamSlot; 2]>,
+    pub(super) found_paths: SmallVec<StreamSlot, 2>,
     /// The streams in which this root path has occurred.
     pub(super) found_in: Vec<StreamSlot>,
     /// The smallest and the largest watermark of the readers, and their smallest settled time.
@@ -83,7 +83,7 @@ pub(crate) struct StreamSetTime {
     pub(crate) id: StreamSetId,
     pub(crate) family: StreamSetId,
     /// The named streams and the root paths.
-    pub(super) streams: SmallVec<[StreamSlot; 2]>,
+    pub(super) streams: SmallVec<StreamSlot, 2>,
     /// `streams` and the streams from which they are derived, sorted. A root path adds [`ALL_STREAMS`].
     pub(super) origins: Vec<StreamSlot>,
     /// The stream sets whose results can reach this set.
@@ -368,7 +368,7 @@ impl Watermarks {
                 Origin::Stream(name) => self.add_stream(name.into()),
                 Origin::Path(path) => self.add_path(path),
             };
-            let streams: SmallVec<[StreamSlot; 2]> = set.origins().map(slot).collect();
+            let streams: SmallVec<StreamSlot, 2> = set.origins().map(slot).collect();
             self.sets.push(StreamSetTime {
                 id: *id,
                 family: set.family,
@@ -710,7 +710,7 @@ impl Watermarks {
 #[derive(Debug, Default)]
 pub(crate) struct MovedWatermarks {
     /// The stream sets, each with its new settled time.
-    pub(crate) sets: SmallVec<[(StreamSetId, i64); 2]>,
+    pub(crate) sets: SmallVec<(StreamSetId, i64), 2>,
     /// The streams and the root paths that these stream sets name.
-    pub(crate) streams: SmallVec<[StreamSlot; 4]>,
+    pub(crate) streams: SmallVec<StreamSlot, 4>,
 }

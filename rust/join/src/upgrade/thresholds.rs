@@ -57,7 +57,7 @@ pub(super) struct Upgrade {
     pub(super) legacy: Population,
     /// The current pattern nodes for each legacy node. There are several if blocks have paths that differ only in
     /// thresholds, in different orders.
-    pattern_nodes: UpgradeMap<PatternNodeId, SmallVec<[PatternNodeId; 1]>>,
+    pattern_nodes: UpgradeMap<PatternNodeId, SmallVec<PatternNodeId, 1>>,
     /// The legacy edge for each current query and edge.
     edges: UpgradeMap<(QueryId, EdgeId), EdgeId>,
 }

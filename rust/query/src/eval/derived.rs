@@ -363,7 +363,7 @@ impl<'d> Evaluation<'_, 'd> {
             return Ok(None);
         }
         let found = self.derived(&key, (size, false), |run| {
-            let start = anchor.map_or_else(|| sources.into(), |id| NodeList::from_slice(&[NodeRef::tree(id)]));
+            let start = anchor.map_or_else(|| sources.into(), |id| NodeList::from([NodeRef::tree(id)]));
             run.follow_head(start, (first, first_axis), (last, predicates))
         })?;
         let Some(mut found) = found else { return Ok(None) };
@@ -412,7 +412,7 @@ impl<'d> Evaluation<'_, 'd> {
         found.sort_by_key(context_of);
         let mut kept = NodeList::new();
         for nodes in found.chunk_by(|a, b| context_of(a) == context_of(b)) {
-            let mut nodes = NodeList::from_slice(nodes);
+            let mut nodes = NodeList::from(nodes);
             rest.iter().try_for_each(|predicate| self.retain(&mut nodes, *predicate, true, usize::MAX))?;
             kept.extend(nodes);
         }
@@ -462,7 +462,7 @@ impl<'d> Evaluation<'_, 'd> {
             return Ok(None);
         };
         self.derived(&head.key, (self.size_of(anchor), false), |run| {
-            run.follow_head(NodeList::from_slice(&[node]), (first, step.axis), (head.last, head.predicates))
+            run.follow_head(NodeList::from([node]), (first, step.axis), (head.last, head.predicates))
         })
     }
 

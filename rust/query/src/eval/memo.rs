@@ -37,7 +37,7 @@ const KEY_WORDS: usize = 192;
 const TRANSIENT: u64 = 1 << 63;
 
 /// An expression with its constants, and what is asked of it.
-pub(super) type Key = SmallVec<[u64; 32]>;
+pub(super) type Key = SmallVec<u64, 32>;
 
 /// A memoised value.
 #[derive(Clone, Debug)]

@@ -496,7 +496,7 @@ impl<'d> Evaluator<'d> {
             run.nesting = 1;
             let mut selected = value::NodeList::new();
             for &node in nodes {
-                selected.extend_from_slice(&run.nodes(expr, Context::of(node))?);
+                selected.extend_from_slice_copy(&run.nodes(expr, Context::of(node))?);
             }
             axes::in_order(&mut selected);
             Ok(selected)

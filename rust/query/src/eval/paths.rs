@@ -61,7 +61,7 @@ impl<'d> Evaluation<'_, 'd> {
         context: Context,
         most: usize,
     ) -> Outcome<Nodes<'d>> {
-        let one = |node| Nodes::Own(NodeList::from_slice(&[node]));
+        let one = |node| Nodes::Own(NodeList::from([node]));
         let (mut nodes, mut at) = match start {
             PathStart::Context => (one(self.context_node(context)?), first),
             PathStart::Expr(primary) => (self.nodes_or(primary, context, NO_NODES.0, NO_NODES.1)?, first),
@@ -154,7 +154,7 @@ impl<'d> Evaluation<'_, 'd> {
     /// The nodes of the beginning of a path, found once for all evaluations of the document.
     fn context_nodes(&mut self, first: StepId, prefix: &Prefix) -> Outcome<Nodes<'d>> {
         let known = self.shared(&prefix.key, |run| {
-            let (mut nodes, mut at) = (NodeList::from_slice(&[NodeRef::ROOT]), first);
+            let (mut nodes, mut at) = (NodeList::from([NodeRef::ROOT]), first);
             loop {
                 let step;
                 (at, step) = fused_step(run.query, at);
@@ -275,7 +275,7 @@ impl<'d> Evaluation<'_, 'd> {
             for predicate in list().skip(applied) {
                 self.retain(&mut selected, predicate, again, usize::MAX)?;
             }
-            found.extend_from_slice(&selected);
+            found.extend_from_slice_copy(&selected);
         }
         self.charge(found.len() as u64)?;
         axes::in_order(&mut found);

@@ -39,7 +39,7 @@ pub enum Subject {
 
 /// The slot and the value of a `let` between a loop and its conditions.
 pub type Let = (u32, ExprId);
-type Lets = SmallVec<[Let; 2]>;
+type Lets = SmallVec<Let, 2>;
 
 /// A key, how it names its item, and the `let`s that it reads.
 type Keyed<'k> = (ExprId, Subject, &'k [Let]);
@@ -130,7 +130,7 @@ struct Table {
 /// The entries of a table that some values may be equal to, and the doubtful ones.
 struct Found {
     table: Rc<Table>,
-    equal: SmallVec<[Range<usize>; 1]>,
+    equal: SmallVec<Range<usize>, 1>,
     doubtful: Range<usize>,
 }
 
@@ -217,7 +217,7 @@ impl<'d> Evaluation<'_, 'd> {
         comparison: &Comparison,
         count: usize,
         context: Context,
-    ) -> Outcome<Option<SmallVec<[Atomic<'d>; 1]>>> {
+    ) -> Outcome<Option<SmallVec<Atomic<'d>, 1>>> {
         let most = if comparison.is_general { count } else { 1 };
         let values = self.attempt(OPERAND * count as u64, |run| {
             match run.items_after(&comparison.operand_lets, comparison.operand, context)? {
@@ -234,7 +234,7 @@ impl<'d> Evaluation<'_, 'd> {
         self.items(expr, context)
     }
 
-    fn atoms(&mut self, items: &[Item<'d>], is_general: bool) -> Outcome<SmallVec<[Atomic<'d>; 1]>> {
+    fn atoms(&mut self, items: &[Item<'d>], is_general: bool) -> Outcome<SmallVec<Atomic<'d>, 1>> {
         self.charge(items.len() as u64)?;
         items.iter().map(|item| self.atom(item).map(|value| compared(value, is_general))).collect()
     }
@@ -288,7 +288,7 @@ impl<'d> Evaluation<'_, 'd> {
         key: Option<Keyed<'_>>,
         is_general: bool,
     ) -> Outcome<()> {
-        let one = || Items::Own(Sequence::from_buf([whole.item(place)]));
+        let one = || Items::Own(Sequence::from([whole.item(place)]));
         let items = match (key, whole) {
             (None, Whole::Nodes(all)) if all.nodes[place].is_namespace() => {
                 Ok(Items::Own(single(Atomic::String(self.string_of(all.nodes[place])?.into()))))

@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 /// Cost of an error that is not raised: its message was made.
 pub(super) const FAILING: u64 = 8;
 
-type Arguments<'d> = SmallVec<[Sequence<'d>; 3]>;
+type Arguments<'d> = SmallVec<Sequence<'d>, 3>;
 
 fn of_nodes<'d>(nodes: &[NodeRef]) -> Sequence<'d> {
     nodes.iter().map(|node| Item::Node(node.id())).collect()
@@ -71,7 +71,7 @@ impl<'d> Evaluation<'_, 'd> {
                 }
                 return Ok(all);
             }
-            Expr::ContextItem => Ok(Sequence::from_buf([self.context_item(context)])),
+            Expr::ContextItem => Ok(Sequence::from([self.context_item(context)])),
             Expr::Variable(slot) => {
                 let value = self.evaluator.bound(slot)?;
                 return self
@@ -163,7 +163,7 @@ impl<'d> Evaluation<'_, 'd> {
         let mut places = self.turns(&items, (Binder::For, slot, body), is_tried, context)?;
         self.nested(items.len(), false, |run| {
             places.try_for_each(|place| {
-                run.evaluator.bind(slot, Ok(Sequence::from_buf([items[place].clone()])));
+                run.evaluator.bind(slot, Ok(Sequence::from([items[place].clone()])));
                 turn(run)
             })
         })
@@ -196,7 +196,7 @@ impl<'d> Evaluation<'_, 'd> {
             let mut undecided = Ok(!is_some);
             for place in places {
                 run.charge(1)?;
-                run.evaluator.bind(slot, Ok(Sequence::from_buf([items[place].clone()])));
+                run.evaluator.bind(slot, Ok(Sequence::from([items[place].clone()])));
                 match run.boolean(body, context) {
                     Ok(held) if held == is_some => return Ok(is_some),
                     Ok(_) => {}
@@ -373,7 +373,7 @@ impl<'d> Evaluation<'_, 'd> {
     ) -> Outcome<Items<'d>> {
         let query = self.query;
         let others = || query.list(arguments).skip(1);
-        let mut values = Arguments::from_elem(Sequence::new(), 1);
+        let mut values = smallvec::from_elem(Sequence::new(), 1);
         for argument in others() {
             values.push(self.sequence(argument, context)?);
         }

@@ -204,7 +204,7 @@ impl<'d> Evaluation<'_, 'd> {
                     return Ok(both);
                 }
                 let mut nodes = first.into_own();
-                nodes.extend_from_slice(&second);
+                nodes.extend_from_slice_copy(&second);
                 self.charge(nodes.len() as u64)?;
                 axes::in_order(&mut nodes);
                 nodes
@@ -238,7 +238,7 @@ impl<'d> Evaluation<'_, 'd> {
             && let Some(binding) = self.evaluator.variables.get(slot as usize)
             && let Ok(&[Item::Node(node)]) = binding.value.as_deref()
         {
-            return self.charge(3).map(|()| Nodes::Own(NodeList::from_slice(&[NodeRef::tree(node)])));
+            return self.charge(3).map(|()| Nodes::Own(NodeList::from([NodeRef::tree(node)])));
         }
         if self.type_of(expr) == Type::NodeSet {
             return self.nodes(expr, context);

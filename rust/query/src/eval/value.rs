@@ -88,7 +88,7 @@ pub enum Computed<'d> {
     /// A number.
     Number(f64),
     /// A string, or the strings among the atomised items of a sequence.
-    Texts(SmallVec<[Text<'d>; 1]>),
+    Texts(SmallVec<Text<'d>, 1>),
 }
 
 impl Value {
@@ -135,7 +135,7 @@ pub(super) fn number_is_true(number: f64) -> bool {
 }
 
 /// Nodes; most steps select few.
-pub(super) type NodeList = SmallVec<[NodeRef; 4]>;
+pub(super) type NodeList = SmallVec<NodeRef, 4>;
 
 /// Shorter sequences are copied and scanned.
 pub(super) const LONG: usize = 32;
@@ -180,7 +180,7 @@ impl<'r> Nodes<'r> {
     pub(super) fn into_own(self) -> NodeList {
         match self {
             Nodes::Own(nodes) => nodes,
-            shared => NodeList::from_slice(&shared),
+            shared => NodeList::from(&shared[..]),
         }
     }
 

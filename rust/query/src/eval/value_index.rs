@@ -44,7 +44,7 @@ pub(super) struct ValueIndexes {
 }
 
 /// Child and attribute steps without predicates.
-type Descent = SmallVec<[(Axis, NodeTest); 3]>;
+type Descent = SmallVec<(Axis, NodeTest), 3>;
 
 /// A predicate that holds only where the value at some steps is among those of an expression, which is the same for all nodes.
 struct Equality {
@@ -102,7 +102,7 @@ impl<'d> Evaluation<'_, 'd> {
         if !self.is_large() || !query.list(predicates).any(|predicate| query.facts(predicate).has_variables()) {
             return None;
         }
-        let mut open: SmallVec<[ExprId; 4]> = query.list(predicates).collect();
+        let mut open: SmallVec<ExprId, 4> = query.list(predicates).collect();
         open.reverse();
         while let Some(condition) = open.pop() {
             let equality = match query.expr(condition) {
@@ -248,7 +248,7 @@ impl<'d> Evaluation<'_, 'd> {
         probe: &Probe<'_>,
         expr: ExprId,
         context: Context,
-    ) -> Outcome<Option<SmallVec<[Text<'d>; 1]>>> {
+    ) -> Outcome<Option<SmallVec<Text<'d>, 1>>> {
         let mut texts = SmallVec::new();
         let mut read = |run: &mut Self| {
             if run.type_of(expr) == Type::NodeSet {

@@ -108,7 +108,7 @@ pub fn in_words(uri: &str) -> String {
 #[derive(Clone, Debug, Default)]
 pub struct Alternatives {
     /// For a test in one alternative, the same tests in all lists that have it.
-    lists: HashTrieMapSync<Symbol, SmallVec<[Symbol; 1]>, FixedState>,
+    lists: HashTrieMapSync<Symbol, SmallVec<Symbol, 1>, FixedState>,
     /// The alternatives that are beginnings of URIs, as namespaces; sorted.
     beginnings: Vec<Box<str>>,
 }

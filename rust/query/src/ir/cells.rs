@@ -586,7 +586,7 @@ impl<'a> Query<'a> {
     pub fn extract(&self, into: &mut Vec<Cell>) -> ExprId {
         // Greatest first, so that a cell which several others share is followed once.
         let mut open = BinaryHeap::from([self.root]);
-        let mut ids = SmallVec::<[u32; 64]>::new();
+        let mut ids = SmallVec::<u32, 64>::new();
         while let Some(id) = open.pop() {
             if ids.last() != Some(&id) {
                 ids.push(id);

@@ -298,7 +298,7 @@ struct CachedName {
     /// Keeps the address from being given to another name.
     _name: Name,
     expanded: Symbol,
-    others: SmallVec<[Symbol; 2]>,
+    others: SmallVec<Symbol, 2>,
 }
 
 impl SymbolCache {

@@ -144,7 +144,7 @@ fn translate_bytes(text: &str, from: &str, to: &str) -> String {
 /// How many bytes at the front are ASCII.
 pub(super) fn ascii_length(bytes: &[u8]) -> usize {
     const PART: usize = 32;
-    let whole = bytes.chunks_exact(PART).take_while(|part| part.is_ascii()).count() * PART;
+    let whole = bytes.as_chunks::<PART>().0.iter().take_while(|part| part.is_ascii()).count() * PART;
     whole + bytes[whole..].iter().take_while(|byte| byte.is_ascii()).count()
 }
 

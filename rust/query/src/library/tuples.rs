@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 #[derive(Clone, Debug)]
 pub struct KeyedTuple<'a, T> {
     /// `None` stands for the empty sequence.
-    pub keys: SmallVec<[Option<Atomic<'a>>; 1]>,
+    pub keys: SmallVec<Option<Atomic<'a>>, 1>,
     /// The variables of the tuple, or a reference to them.
     pub payload: T,
 }

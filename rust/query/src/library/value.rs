@@ -36,12 +36,12 @@ pub enum Item<'a> {
 }
 
 /// A sequence.
-pub type Sequence<'a> = SmallVec<[Item<'a>; 1]>;
+pub type Sequence<'a> = SmallVec<Item<'a>, 1>;
 
 /// A sequence of one atomic value.
 #[inline]
 pub fn single(value: Atomic<'_>) -> Sequence<'_> {
-    SmallVec::from_buf([Item::Atomic(value)])
+    SmallVec::from([Item::Atomic(value)])
 }
 
 /// Text of a value: of the document, of the query, or computed.

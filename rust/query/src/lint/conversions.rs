@@ -5,7 +5,7 @@ use crate::ir::cells::{
     ArithmeticOp, Axis, Binder, CompareOp, Expr, ExprId, NodeTest, PathStart, Query, Step, StepId, Type,
 };
 use crate::library::{self, AtomicType, Function, Returns};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// One move on the way from the document node to the context of a [`Conversion`].
 #[derive(Clone, Copy, Debug)]
@@ -300,7 +300,7 @@ impl Walk<'_> {
 
     /// Whether an expression or any part of it converts text.
     fn reads(&mut self, expr: ExprId) -> bool {
-        let mut open: SmallVec<[u32; 16]> = smallvec![expr];
+        let mut open: SmallVec<u32, 16> = SmallVec::from([expr]);
         while let Some(id) = open.pop() {
             match self.query.as_expr(id) {
                 Some(Expr::Bind(_, slot, value, _)) => {
@@ -320,7 +320,7 @@ impl Walk<'_> {
     }
 
     /// The operands that an expression itself converts; `None` stands for the context item.
-    fn conversions(&self, expr: ExprId) -> SmallVec<[(Option<ExprId>, Converter); 2]> {
+    fn conversions(&self, expr: ExprId) -> SmallVec<(Option<ExprId>, Converter), 2> {
         const DOUBLE: Converter = Converter::Cast(AtomicType::Double);
         let kind = |operand| self.query.facts(operand).kind();
         let mut found = SmallVec::new();
@@ -346,7 +346,7 @@ impl Walk<'_> {
                 list,
             ) => match self.query.list(list).next() {
                 Some(argument) => convert(argument, Converter::XPath1),
-                None => return smallvec![(None, Converter::XPath1)],
+                None => return SmallVec::from([(None, Converter::XPath1)]),
             },
             Expr::General(_, a, b) => {
                 for (own, other) in [(a, b), (b, a)] {
@@ -375,12 +375,12 @@ impl Walk<'_> {
     }
 
     /// The operands of which every digit matters: a dividend in whole numbers, and what must equal a number.
-    fn exact_operands(&self, expr: ExprId) -> SmallVec<[ExprId; 2]> {
+    fn exact_operands(&self, expr: ExprId) -> SmallVec<ExprId, 2> {
         use CompareOp::{Equal, NotEqual};
         use library::ArithmeticOp::{IntegerDivide, Modulo};
         match self.query.expr(expr) {
             Expr::Arithmetic(ArithmeticOp::Modulo, a, _) | Expr::Calculate(Modulo | IntegerDivide, a, _) => {
-                smallvec![a]
+                SmallVec::from([a])
             }
             Expr::Compare(Equal | NotEqual, a, b) | Expr::General(Equal | NotEqual, a, b) => {
                 let sides = [(a, b), (b, a)].into_iter();

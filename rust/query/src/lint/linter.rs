@@ -18,7 +18,7 @@ use crate::syntax::xquery::patterns::UNCHECKED_PATTERN;
 use crate::syntax::xscl::ast::{JoinQuery, Select};
 use crate::syntax::xscl::error::XsclError;
 use crate::syntax::xscl::parser::parse_observed;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cell::OnceCell;
 
 /// Finds what the author of a transformation or a join should be told at registration. It reuses its memory.
@@ -49,8 +49,7 @@ impl Linter {
              xpath3 filter, or write: if (condition) then result else ()"
                 .to_owned()
         });
-        let prefixes: SmallVec<[(&str, &str); 8]> =
-            namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+        let prefixes: SmallVec<(&str, &str), 8> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         let all = document.into_iter().chain(boolean).chain(self.module(module, written, &prefixes));
         all.reduce(|first, second| format!("{first}; {second}"))
     }
@@ -97,7 +96,7 @@ impl Linter {
         self.builder.clear();
         self.roots.clear();
         let mut lowering = Lowering::new(&mut self.builder, &mut self.symbols);
-        let mut open: SmallVec<[(&Expr, bool); 16]> = smallvec![(&module.body, true)];
+        let mut open: SmallVec<(&Expr, bool), 16> = SmallVec::from([(&module.body, true)]);
         let mut switches = module.has_switch_or_grouping.then(Switches::default);
         while let Some((expr, is_at_node)) = open.pop() {
             match expr {
@@ -151,7 +150,7 @@ fn first_warning(
     written: &str,
     prefixes: &[(&str, &str)],
 ) -> Option<String> {
-    let constants: SmallVec<[ConstantRef<'_>; 16]> = parsed.constants().iter().map(Constant::as_ref).collect();
+    let constants: SmallVec<ConstantRef<'_>, 16> = parsed.constants().iter().map(Constant::as_ref).collect();
     let query = parsed.query();
     let printer = Printer { query, constants: &constants, symbols, prefixes: Some(prefixes) };
     let (subject, mut found) = (Subject { printer, usage, written }, None);

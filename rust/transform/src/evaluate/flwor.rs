@@ -134,7 +134,7 @@ impl<'a> Interpreter<'_, 'a> {
                         Err(error @ Failure::CostLimit) => return Err(error),
                         Err(error) => Some(error),
                     };
-                    self.evaluator.bind(*slot, Ok(Sequence::from_buf([item])));
+                    self.evaluator.bind(*slot, Ok(Sequence::from([item])));
                     if let Some(position) = position {
                         self.evaluator.bind(*position, Ok(single(Atomic::Integer(index as i64 + 1))));
                     }

@@ -94,7 +94,7 @@ impl<'a> Evaluator<'a> {
     }
 
     pub fn bind_item(&mut self, slot: u32, item: Item<'a>) {
-        self.cells.bind(slot, Ok(Sequence::from_buf([item])));
+        self.cells.bind(slot, Ok(Sequence::from([item])));
     }
 
     #[inline]

@@ -30,7 +30,7 @@ const MAX_PARTS: usize = 32;
 pub(super) type Identity = [u64; 2];
 
 /// The words under which a value is kept.
-pub(super) type Key = SmallVec<[u64; 32]>;
+pub(super) type Key = SmallVec<u64, 32>;
 
 pub(super) fn identity_of(tree: impl Hash) -> Identity {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
@@ -155,7 +155,7 @@ impl<'a> Interpreter<'_, 'a> {
 
     /// Spells out a call with the values of its variables, unless one of them is an error or does not fit into a key.
     fn key_of(&mut self, call: &SharedCall) -> Option<Key> {
-        let mut key = Key::from_slice(&call.identity);
+        let mut key = Key::from(&call.identity[..]);
         for slot in &call.free_variables {
             append_to_key(&mut key, &self.evaluator.bound(*slot).ok()?)?;
         }

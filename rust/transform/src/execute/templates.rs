@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use std::ops::Range;
 
 /// The selected bindings of a loop. Most loops select so few bindings that they need no allocation.
-type Bindings = SmallVec<[u32; 12]>;
+type Bindings = SmallVec<u32, 12>;
 
 impl<'a> Execution<'a> {
     /// Adds the content of a template to `builder`. Returns whether a selecting expression contributed an item.
@@ -191,7 +191,7 @@ impl<'a> Execution<'a> {
     pub(super) fn enter_binding(&mut self, stream: StreamId, binding: u32, depth: usize) {
         self.leave_loops(depth);
         let (mut stream, mut binding) = (stream, binding);
-        let mut entered: SmallVec<[(StreamId, u32); 4]> = SmallVec::new();
+        let mut entered: SmallVec<(StreamId, u32), 4> = SmallVec::new();
         while self.operators.stream(stream).level as usize >= depth {
             entered.push((stream, binding));
             match self.operators.stream(stream).parent {

@@ -80,7 +80,7 @@ pub(crate) struct Loop {
 /// One array holds the start of each list and the end of the last, and then the lists. So the conditions of most plans
 /// need no allocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct LoopConditions(SmallVec<[u32; 8]>);
+pub(crate) struct LoopConditions(SmallVec<u32, 8>);
 
 impl LoopConditions {
     pub(crate) fn new(lists: &[Vec<ConditionId>]) -> LoopConditions {
@@ -91,7 +91,7 @@ impl LoopConditions {
             offset += list.len() as u32;
             words.push(offset);
         }
-        lists.iter().for_each(|list| words.extend_from_slice(list));
+        lists.iter().for_each(|list| words.extend_from_slice_copy(list));
         LoopConditions(words)
     }
 

@@ -59,7 +59,7 @@ pub(crate) struct Plan {
     pub(crate) is_directly_writable: bool,
     /// The whole query, compiled for the evaluator. Only [`Strategy::Naive`] sets this.
     pub(crate) program: Option<Box<Program>>,
-    pub(crate) subscriptions: SmallVec<[SubscriptionNumber; 4]>,
+    pub(crate) subscriptions: SmallVec<SubscriptionNumber, 4>,
     notify_empty_count: u32,
     /// See [`is_unconditional_copy`].
     is_unconditional_copy: bool,

@@ -8,13 +8,13 @@ use smallvec::SmallVec;
 /// are short, so the first words are stored inline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BindingSet {
-    words: SmallVec<[u64; 2]>,
+    words: SmallVec<u64, 2>,
 }
 
 impl BindingSet {
     /// Creates an empty set for a stream of `count` bindings.
     pub(crate) fn empty(count: usize) -> BindingSet {
-        BindingSet { words: SmallVec::from_elem(0, count.div_ceil(64)) }
+        BindingSet { words: smallvec::from_elem(0, count.div_ceil(64)) }
     }
 
     /// Creates the set `from..to` for a stream of `count` bindings.
@@ -33,7 +33,7 @@ impl BindingSet {
 
     /// Creates an empty set with the same capacity.
     pub(crate) fn empty_like(&self) -> BindingSet {
-        BindingSet { words: SmallVec::from_elem(0, self.words.len()) }
+        BindingSet { words: smallvec::from_elem(0, self.words.len()) }
     }
 
     #[inline]

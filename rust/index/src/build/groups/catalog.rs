@@ -13,13 +13,16 @@ use sardonyx_query::library::{Atomic, cast, key};
 use smallvec::SmallVec;
 use std::ops::Range;
 
+/// A subject is compared with so many of the subjects that were counted before it.
+const RECENT_SUBJECTS: usize = 4;
+
 /// A subject is rare if fewer rows have it. A rare subject that contains constants is not stored.
 const MIN_SHARING_ROWS: u32 = 4;
 /// A subject that computes with its constants, such as `matches(text, ?)`, is stored with at most this many different
 /// ones. Each would be evaluated alone, whereas columnar evaluation searches for many patterns at once.
 const MAX_COMPUTED_VARIANTS: u32 = 12;
 
-type SubjectConstants = SmallVec<[StoredConstant; 2]>;
+type SubjectConstants = SmallVec<StoredConstant, 2>;
 
 /// Numbers of clauses, and whether they are sufficient for their conjunct.
 #[derive(Clone)]
@@ -39,7 +42,7 @@ struct KnownConjunct {
 /// A [`Literal`] whose subject is numbered, apart from the constants inside the subject.
 struct KnownLiteral {
     shape: u32,
-    subject_slots: SmallVec<[u32; 2]>,
+    subject_slots: SmallVec<u32, 2>,
     test: Test,
     /// The number of the test, if the subject has no constants and is therefore the same in all rows.
     test_number: Option<u32>,
@@ -188,17 +191,12 @@ impl Catalog {
             let KnownConjunct { preferred, fallback, .. } = &self.conjuncts[*conjunct as usize];
             // The clauses of the fallback follow the preferred clauses.
             let numbers = preferred.numbers.start..fallback.as_ref().unwrap_or(preferred).numbers.end;
-            let mut counted_subjects = SmallVec::<[u32; 4]>::new();
+            let mut counted_subjects = SmallVec::<u32, RECENT_SUBJECTS>::new();
             for clause in numbers {
                 for literal in self.clauses[clause as usize].clone() {
                     let test = self.count_literal(builder, literal, row, weight);
                     let subject = self.tests[test as usize].subject;
-                    if !counted_subjects
-                        .iter()
-                        .rev()
-                        .take(counted_subjects.inline_size())
-                        .any(|known| *known == subject)
-                    {
+                    if !counted_subjects.iter().rev().take(RECENT_SUBJECTS).any(|known| *known == subject) {
                         counted_subjects.push(subject);
                         self.count_subject(subject, weight);
                     }

@@ -111,7 +111,7 @@ impl RowCosts<'_> {
     /// The number of clauses that columnar evaluation tests for an average row among `run` rows. The zones of the order
     /// comparisons form a k-d tree, which skips less the more dimensions it has.
     fn scanned_clauses(&self, run: f64) -> f64 {
-        let mut bounds: SmallVec<[u32; 16]> = SmallVec::new();
+        let mut bounds: SmallVec<u32, 16> = SmallVec::new();
         let mut other_clauses = 0.0;
         for clause in self.required() {
             match self.conditions.literals(clause) {

@@ -100,7 +100,7 @@ impl GroupPlan {
 
     /// Lists the signatures that have several conjuncts, and returns the conjuncts to which their ranges refer.
     fn split_signatures(&mut self, builder: &SegmentBuilder, rows: &SignatureRows) -> Vec<Conjunct> {
-        let mut context_numbers: HashMap<SmallVec<[Edge; 12]>, u32, FixedState> = HashMap::default();
+        let mut context_numbers: HashMap<SmallVec<Edge, 12>, u32, FixedState> = HashMap::default();
         let mut all_conjuncts = Vec::new();
         for (number, signature) in builder.signatures.iter().enumerate() {
             if rows.rows(number).is_empty() {

@@ -43,10 +43,10 @@ type TermForm = (u32, bool);
 /// The members of the current group that have a clause of one form.
 #[derive(Default)]
 struct PendingColumn {
-    form: SmallVec<[TermForm; 2]>,
+    form: SmallVec<TermForm, 2>,
     members: Vec<u16>,
     /// For each term, pairs of a code and an index into `members`.
-    codes: SmallVec<[Vec<(u32, u16)>; 2]>,
+    codes: SmallVec<Vec<(u32, u16)>, 2>,
     /// The column for a row's next clause of the same form.
     next: Option<usize>,
 }
@@ -163,7 +163,7 @@ struct GroupEncoder<'e> {
     sections: GroupSections,
     pending: Vec<PendingColumn>,
     /// The first pending column of each form.
-    pending_numbers: HashMap<SmallVec<[TermForm; 2]>, usize, FixedState>,
+    pending_numbers: HashMap<SmallVec<TermForm, 2>, usize, FixedState>,
     /// The pending columns that the current group has members in.
     used_columns: Vec<usize>,
 }
@@ -206,7 +206,7 @@ impl GroupEncoder<'_> {
                 && self.test(a.test).order().is_none()
                 && !self.plan.catalog.is_inverted(a)
         };
-        let terms: SmallVec<[&[RowLiteral]; 2]> = literals.chunk_by(same_term).collect();
+        let terms: SmallVec<&[RowLiteral], 2> = literals.chunk_by(same_term).collect();
         let form = terms.iter().map(|term| (term[0].test, term[0].is_negated)).collect();
         let joins_earlier_clause = matches!(literals, [literal] if self.plan.catalog.is_inverted(literal));
         let number = self.column_for(form, member, joins_earlier_clause);
@@ -224,8 +224,8 @@ impl GroupEncoder<'_> {
     }
 
     /// The first column of a form in which the member has no clause yet, or with `may_be_taken` the first of all.
-    fn column_for(&mut self, form: SmallVec<[TermForm; 2]>, member: u16, may_be_taken: bool) -> usize {
-        let add = |pending: &mut Vec<PendingColumn>, form: SmallVec<[TermForm; 2]>| {
+    fn column_for(&mut self, form: SmallVec<TermForm, 2>, member: u16, may_be_taken: bool) -> usize {
+        let add = |pending: &mut Vec<PendingColumn>, form: SmallVec<TermForm, 2>| {
             let codes = form.iter().map(|_| Vec::new()).collect();
             pending.push(PendingColumn { form, codes, ..PendingColumn::default() });
             pending.len() - 1

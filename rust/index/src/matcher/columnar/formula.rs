@@ -36,7 +36,7 @@ impl From<bool> for Condition {
     }
 }
 
-pub(super) type Conditions = SmallVec<[Condition; 8]>;
+pub(super) type Conditions = SmallVec<Condition, 8>;
 
 /// A double for each row.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -81,7 +81,7 @@ pub(super) enum SharedOperator {
     Junction(bool),
 }
 
-type SharedKey = (SharedOperator, SmallVec<[u32; 6]>);
+type SharedKey = (SharedOperator, SmallVec<u32, 6>);
 
 /// A function of one double. The `Near` functions widen a value to an interval, which makes the term inexact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -251,7 +251,7 @@ impl Formula {
         if operands.len() > MAX_SHARED_OPERANDS {
             return build(self);
         }
-        let key = (operator, SmallVec::from_slice(operands));
+        let key = (operator, SmallVec::from(operands));
         if let Some(known) = self.shared.get(&key) {
             return *known;
         }
@@ -310,7 +310,7 @@ impl Formula {
             0 => neutral,
             1 => self.members.pop().unwrap_or(neutral),
             _ if self.members[start..].iter().all(|member| self.test_traits[member.0 as usize].is_shared) => {
-                let mut distinct: SmallVec<[u32; 16]> = self.members.drain(start..).map(|member| member.0).collect();
+                let mut distinct: SmallVec<u32, 16> = self.members.drain(start..).map(|member| member.0).collect();
                 distinct.sort_unstable();
                 distinct.dedup();
                 self.shared(SharedOperator::Junction(is_any), &distinct, |formula| {
@@ -480,7 +480,7 @@ impl Formula {
         if conditions.is_empty() {
             return Term::Known(start);
         }
-        let mut sorted = Conditions::from_slice(conditions);
+        let mut sorted = Conditions::from(conditions);
         sorted.sort_unstable_by_key(|condition| condition.0);
         let counts = sorted.chunk_by(|a, b| a == b).map(|equal| (equal[0], Term::Known(equal.len() as f64)));
         self.fold(Fold::Sum, [(ALWAYS, Term::Known(start))].into_iter().chain(counts))

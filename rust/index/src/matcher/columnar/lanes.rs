@@ -95,7 +95,7 @@ fn blend<const N: usize>(mask: Mask, into: &mut Lanes<N>, from: &Lanes<N>) {
     if N == 1 && mask & 1 == 1 {
         *into = *from;
     }
-    for (group, (into, from)) in into.chunks_exact_mut(4).zip(from.chunks_exact(4)).enumerate() {
+    for (group, (into, from)) in into.as_chunks_mut::<4>().0.iter_mut().zip(from.as_chunks::<4>().0).enumerate() {
         let spread = &SPREAD[(mask >> (4 * group) & 15) as usize];
         for lane in 0..4 {
             into[lane] = f64::from_bits(from[lane].to_bits() & spread[lane] | into[lane].to_bits() & !spread[lane]);

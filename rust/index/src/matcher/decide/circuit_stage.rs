@@ -177,7 +177,7 @@ impl<'a> Decider<'a> {
         remaining: &mut Vec<(u32, Range<u32>)>,
     ) {
         let (walker, gates, start) = (self.walker, group.circuit.gates, survivors.len());
-        let offsets: SmallVec<[u32; RowBlock::ROWS]> = group.offsets().collect();
+        let offsets: SmallVec<u32, { RowBlock::ROWS }> = group.offsets().collect();
         for block in offsets.chunks(RowBlock::ROWS) {
             let HitVerdicts { possible, somewhere: satisfied, .. } = self.hit_verdicts(group, block);
             let rows_of = |bits| set_bits(bits).map(|bit| group.signature.rows.start + block[bit as usize]);

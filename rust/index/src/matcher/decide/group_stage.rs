@@ -15,7 +15,7 @@ impl Decider<'_> {
         let groups = self.segment.groups();
         let postings = groups.contexts[..groups.contexts.len() - 1].iter().map(|context| context.posting);
         let is_reached = |(_, posting): &(usize, u32)| *posting == NO_POSTING || self.walker.hit.contains(*posting);
-        let contexts: SmallVec<[usize; 8]> =
+        let contexts: SmallVec<usize, 8> =
             postings.enumerate().filter(is_reached).map(|(context, _)| context).collect();
         if contexts.is_empty() {
             return;

@@ -152,7 +152,8 @@ impl GuardVerdict {
         if walker.computed_state.is_any_unknown(guard.first.iter().chain(list.guards).chain(list.exclusions)) {
             return GuardVerdict::Deferred;
         }
-        let mut excluded = list.exclusions.chunks_exact(2).filter(|pair| walker.hit.contains(pair[0])).peekable();
+        let mut excluded =
+            list.exclusions.as_chunks::<2>().0.iter().filter(|pair| walker.hit.contains(pair[0])).peekable();
         if excluded.peek().is_some() {
             // If the context has several nodes, one of them may be free of the excluded atom.
             let is_rejected = excluded.any(|pair| pair[1] == NO_POSTING || !walker.repeated.contains(pair[1]));
@@ -213,9 +214,9 @@ struct PairCandidate {
 /// Most documents have few such runs, which are held inline: an allocation would pull more memory into the CPU cache.
 #[derive(Default)]
 struct QueuedRuns<'a> {
-    pairs: SmallVec<[PairCandidate; 16]>,
-    checks: SmallVec<[(&'a RowRun, &'a FlatRun); 32]>,
-    others: SmallVec<[(Posting, &'a RowRun); 32]>,
+    pairs: SmallVec<PairCandidate, 16>,
+    checks: SmallVec<(&'a RowRun, &'a FlatRun), 32>,
+    others: SmallVec<(Posting, &'a RowRun), 32>,
 }
 
 /// The result for one document and one segment.
@@ -404,9 +405,9 @@ impl<'a> Decider<'a> {
     fn decide_queued_runs(&mut self, queued: &QueuedRuns<'a>) {
         let QueuedRuns { pairs, checks, others } = queued;
         let predicates = self.predicates;
-        let mut joined = SmallVec::<[(&RowRun, RunOperands<'_>); 24]>::new();
-        let mut guards = SmallVec::<[&Guard; DECIDE_BATCH]>::new();
-        let mut lists = SmallVec::<[GuardList<'_>; DECIDE_BATCH]>::new();
+        let mut joined = SmallVec::<(&RowRun, RunOperands<'_>), 24>::new();
+        let mut guards = SmallVec::<&Guard, DECIDE_BATCH>::new();
+        let mut lists = SmallVec::<GuardList<'_>, DECIDE_BATCH>::new();
         for others in others.chunks(DECIDE_BATCH) {
             // Read all guards and then all lists, so that the cache misses overlap.
             guards.extend(others.iter().map(|(_, run)| predicates.guard(run)));
@@ -465,7 +466,7 @@ impl<'a> Decider<'a> {
     /// reported twice.
     fn check(&mut self, run: &RowRun, operands: &RunOperands<'_>) {
         let (view, signature) = (self.view, self.view.signature(run.signature));
-        let mut comparisons = SmallVec::<[BoundCheck<'_>; 4]>::new();
+        let mut comparisons = SmallVec::<BoundCheck<'_>, 4>::new();
         for row in run.rows() {
             comparisons.clear();
             for check in operands.list.checks {

@@ -110,7 +110,7 @@ impl Outcomes<'_, '_> {
         let spent = if state.read_at.0 == read_at.0 { state.spent } else { 0 };
         let allowance = self.subject_allowance.saturating_sub(spent).min(self.left);
         let stored_constants = &subject_constants[span(subjects, subject, |subject| subject.first_constant)];
-        let constants: SmallVec<[ConstantRef<'_>; 4]> =
+        let constants: SmallVec<ConstantRef<'_>, 4> =
             stored_constants.iter().map(|constant| self.view.decode(*constant)).collect();
         self.values.clear();
         let mut reader = SubjectReader {

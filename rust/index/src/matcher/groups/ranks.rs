@@ -38,7 +38,9 @@ impl Kernel for RankScan<'_> {
         let plane_count = self.width.planes();
         let first_limit = simd.load(&[limits[0]; LANES]);
         let inversion = if self.is_negated { 0 } else { u64::MAX };
-        for (number, (block, pending)) in self.planes.chunks_exact(BLOCK_MEMBERS).zip(self.pending).enumerate() {
+        for (number, (block, pending)) in
+            self.planes.as_chunks::<BLOCK_MEMBERS>().0.iter().zip(self.pending).enumerate()
+        {
             let (mut at_most, mut tied) = compare(simd, block, first_limit);
             let mut plane = 1;
             while plane < plane_count && tied & *pending != 0 {

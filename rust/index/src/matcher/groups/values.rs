@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 /// The bytes of text that one unit of the budget pays for.
 pub(super) const BYTES_PER_UNIT: usize = 16;
 
-type Nodes = SmallVec<[NodeId; 8]>;
+type Nodes = SmallVec<NodeId, 8>;
 
 /// A value of a subject. A true subject has one number.
 pub(super) enum Value<'a> {
@@ -117,7 +117,7 @@ impl<'a> SubjectReader<'_, 'a> {
     #[inline]
     fn nodes(&mut self, path: ExprId, node: NodeId) -> Result<Nodes, Unknown> {
         if path == NONE {
-            return Ok(Nodes::from_elem(node, 1));
+            return Ok(smallvec::from_elem(node, 1));
         }
         if let Some(nodes) = self.followed(path, node)? {
             return Ok(nodes);

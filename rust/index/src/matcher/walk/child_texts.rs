@@ -24,7 +24,7 @@ const UNKNOWN: u64 = u64::MAX;
 /// Child and attribute steps from the context node.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ChildPath {
-    steps: SmallVec<[(Axis, NodeTest); 2]>,
+    steps: SmallVec<(Axis, NodeTest), 2>,
     /// Whether several nodes are an error, as in XPath 3.1. In XPath 1.0 the first node counts.
     requires_single_node: bool,
 }

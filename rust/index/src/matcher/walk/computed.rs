@@ -38,7 +38,7 @@ const SHORT_TEXT: usize = 256;
 /// The values to compute at each node of one automaton state. It is built on first use, and cached with the state.
 #[derive(Debug, Default)]
 pub(crate) struct ComputePlan {
-    child_texts: SmallVec<[ChildTexts; 1]>,
+    child_texts: SmallVec<ChildTexts, 1>,
     /// The values that need the evaluator, each with the state in which its result is looked up.
     evaluated: Vec<(u32, StateId)>,
 }

@@ -29,7 +29,7 @@ const MAX_PENDING_MATCHES: usize = 256;
 
 /// The searchers for the `contains` and `starts-with` constants of one automaton state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StateSearchers(SmallVec<[(ProbeKind, Arc<SubstringSearcher>); 1]>);
+pub(crate) struct StateSearchers(SmallVec<(ProbeKind, Arc<SubstringSearcher>), 1>);
 
 impl StateSearchers {
     /// `nodes` are the state's trie nodes that have substring tests.

@@ -79,7 +79,7 @@ struct Owner {
 /// A path that selects a node exactly if one node of `nodes` satisfies all `conditions`.
 struct SplitPath {
     nodes: StepChain,
-    conditions: SmallVec<[ExprId; 4]>,
+    conditions: SmallVec<ExprId, 4>,
 }
 
 /// Where a literal is read, and whether it will be negated.
@@ -214,7 +214,7 @@ impl Translator<'_> {
             Expr::General(op, a, b) => self.typed_comparison(true, op, (a, b), place),
             Expr::Value(op, a, b) => self.typed_comparison(false, op, (a, b), place),
             Expr::Call(function @ (Function::Contains | Function::StartsWith), arguments) => {
-                let arguments: SmallVec<[ExprId; 2]> = self.query().list(arguments).collect();
+                let arguments: SmallVec<ExprId, 2> = self.query().list(arguments).collect();
                 let Expr::StringConstant(slot) = self.expr(arguments[1]) else { return None };
                 let text = match self.query().facts(arguments[0]).kind() {
                     Type::String => arguments[0],
@@ -367,7 +367,7 @@ impl Translator<'_> {
             }
             _ => !query.facts(*conjunct).has_constants(),
         };
-        let (mut selectors, mut conditions): (SmallVec<[ExprId; 4]>, SmallVec<[ExprId; 4]>) =
+        let (mut selectors, mut conditions): (SmallVec<ExprId, 4>, SmallVec<ExprId, 4>) =
             conjuncts.into_iter().partition(is_selector);
         if conditions.is_empty() {
             let last = selectors.iter().rposition(|selector| query.facts(*selector).has_constants())?;

@@ -17,7 +17,7 @@ pub(crate) struct Conjunct {
     pub(crate) levels_up: u32,
 }
 
-type ConjunctList = SmallVec<[Conjunct; 16]>;
+type ConjunctList = SmallVec<Conjunct, 16>;
 
 /// A filter that is true exactly if some node of `context` satisfies all `conjuncts`.
 #[derive(Debug)]
@@ -93,8 +93,8 @@ fn add_operands(query: &Query<'_>, expr: ExprId, into: &mut ConjunctList) {
 }
 
 /// The operands of a chain of `or` (`is_or`) or of `and`, in order. Any other expression is its only operand.
-pub(super) fn operands(query: &Query<'_>, expr: ExprId, is_or: bool) -> SmallVec<[ExprId; 16]> {
-    let mut stack = SmallVec::<[ExprId; 16]>::from_slice(&[expr]);
+pub(super) fn operands(query: &Query<'_>, expr: ExprId, is_or: bool) -> SmallVec<ExprId, 16> {
+    let mut stack = SmallVec::<ExprId, 16>::from([expr]);
     let mut found = SmallVec::new();
     while let Some(expr) = stack.pop() {
         match (query.expr(expr), is_or) {

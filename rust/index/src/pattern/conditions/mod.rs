@@ -68,7 +68,7 @@ pub(crate) struct Operand {
 pub(crate) struct Literal {
     pub(crate) subject: Subject,
     /// The filter's slot for each constant inside the subject.
-    pub(crate) subject_slots: SmallVec<[u32; 2]>,
+    pub(crate) subject_slots: SmallVec<u32, 2>,
     pub(crate) test: Test,
     pub(crate) operand: Option<Operand>,
     pub(crate) is_negated: bool,

@@ -42,7 +42,7 @@ pub(crate) struct Subject {
 impl Subject {
     /// Copies the owner, the path and the value out of `cells`. Also returns the original slot of each constant.
     /// Returns `None` if the subject is too large.
-    pub(super) fn new(cells: &[Cell], parts: [ExprId; 3], reading: Reading) -> Option<(Subject, SmallVec<[u32; 2]>)> {
+    pub(super) fn new(cells: &[Cell], parts: [ExprId; 3], reading: Reading) -> Option<(Subject, SmallVec<u32, 2>)> {
         let mut copier = Copier { from: cells, cells: Vec::new(), slots: SmallVec::new(), visited: 0 };
         let [owner, path, value] = parts.map(|root| if root == NONE { NONE } else { copier.copy(root) });
         let subject = Subject { cells: copier.cells, owner, path, value, reading };
@@ -80,7 +80,7 @@ impl Subject {
 struct Copier<'c> {
     from: &'c [Cell],
     cells: Vec<Cell>,
-    slots: SmallVec<[u32; 2]>,
+    slots: SmallVec<u32, 2>,
     visited: usize,
 }
 

@@ -73,7 +73,7 @@ impl<'a> SignatureConstants<'a> {
     }
 
     /// The constants of a row, by slot.
-    pub(crate) fn of_row(&self, row: usize) -> SmallVec<[ConstantRef<'a>; 8]> {
+    pub(crate) fn of_row(&self, row: usize) -> SmallVec<ConstantRef<'a>, 8> {
         (0..self.slots).map(|slot| self.constant(row, slot)).collect()
     }
 

@@ -92,7 +92,7 @@ impl Sieve {
             }
             operands.retain(is_differing);
             let [only] = operands[..] else { return None };
-            expr = Some(only).filter(|_| !matches!(query.expr(expr), Expr::Fails(_)))?;
+            expr = (!matches!(query.expr(expr), Expr::Fails(_))).then_some(only)?;
         }
         None
     }

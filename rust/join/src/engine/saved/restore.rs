@@ -219,7 +219,7 @@ impl<'b> Restoration<'b> {
             let source = reader.read_u32()?;
             let source = translate(&self.sources, source)?;
             let (version, time, until) = (reader.read_u64()?, reader.read_i64()?, reader.read_i64()?);
-            let mut roots: SmallVec<[BlockRoot; 1]> = SmallVec::new();
+            let mut roots: SmallVec<BlockRoot, 1> = SmallVec::new();
             for _ in 0..reader.length()? {
                 let (document, root, _name) = (reader.read_u32()?, reader.read_u32()?, reader.read_u64()?);
                 let text = reader.option(|reader| texts.read(reader))?;

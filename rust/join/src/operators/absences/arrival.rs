@@ -59,7 +59,7 @@ impl AbsenceOperator<'_> {
         let operands = self.rarest_operands(watch_plan, id, false);
         if self.watches.packed.count > 0 {
             let cells = operands.iter().flat_map(|operand| self.state.tuples[id].cells_of(*operand));
-            let values: SmallVec<[ValueId; 2]> = cells.map(|cell| cell.value).collect();
+            let values: SmallVec<ValueId, 2> = cells.map(|cell| cell.value).collect();
             values.into_iter().for_each(|value| self.unpack_with_value(population, value));
         }
         if !operands.is_empty() {
@@ -115,12 +115,7 @@ impl AbsenceOperator<'_> {
 
     /// For each key of a tuple on one side, returns the operand with the shortest posting lists. All equalities must
     /// hold, so that operand alone leads to all partners.
-    pub(super) fn rarest_operands(
-        &self,
-        watch_plan: &WatchPlan,
-        id: TupleId,
-        is_left: bool,
-    ) -> SmallVec<[OperandId; 2]> {
+    pub(super) fn rarest_operands(&self, watch_plan: &WatchPlan, id: TupleId, is_left: bool) -> SmallVec<OperandId, 2> {
         let length = |operand: &&OperandId| -> usize {
             self.state.tuples[id].cells_of(**operand).map(|cell| self.value_frequency(cell.value)).sum()
         };
@@ -330,7 +325,7 @@ impl AbsenceOperator<'_> {
         let own_replies = if may_be_mutual { self.own_replies(population, request, right) } else { BTreeSet::new() };
         let watch = &self.watches.by_id[id];
         let left = &self.state.tuples[watch.left];
-        let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
+        let mut partners: SmallVec<Partner, 4> = SmallVec::from(&watch.partners[..]);
         let evidence =
             twins.into_iter().map(|tuple| (tuple, credit)).chain(own_replies.into_iter().map(|tuple| (tuple, 0)));
         let evidence = evidence.filter(|(tuple, _)| watch.partners.iter().all(|partner| partner.tuple != *tuple));

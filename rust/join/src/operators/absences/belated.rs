@@ -111,7 +111,7 @@ impl ReportedAbsences {
     pub(crate) fn check_reply(&mut self, population: &Population, state: &State, reply: &Tuple) {
         self.expire(state);
         let hashes = reply.cells.iter().map(|cell| operand_value_hash(cell.operand, value_hash(state, cell.value)));
-        let mut hashes: SmallVec<[u64; 4]> = hashes.collect();
+        let mut hashes: SmallVec<u64, 4> = hashes.collect();
         hashes.sort_unstable();
         hashes.dedup();
         let is_answered = |absence: &ReportedAbsence| {

@@ -99,13 +99,13 @@ impl Case<'_> {
         is_counted: impl Fn(&RowMatch<'_>) -> bool,
         mut visit: impl FnMut(ShapeMember, i64, u64) -> i64,
     ) -> Option<()> {
-        let mut wanted = Point::from_slice(&self.left_point.limits);
+        let mut wanted = Point::from(&self.left_point.limits[..]);
         wanted[WINDOW_AXIS] = !from;
         wanted
             .iter_mut()
             .zip(limits.into_iter().flat_map(|region| &region.point.limits))
             .for_each(|(coordinate, limit)| *coordinate = *limit.min(coordinate));
-        let (mut settled, mut partly_settled) = (SmallVec::<[&[i64]; 4]>::new(), Vec::new());
+        let (mut settled, mut partly_settled) = (SmallVec::<&[i64], 4>::new(), Vec::new());
         for row_match in self.matches.iter().filter(|row_match| row_match.row.is_some() && is_counted(row_match)) {
             let region = row_match.satisfied.as_ref().filter(|_| !self.is_next);
             let with_terms = region.filter(|region| region.terms.is_some());
@@ -151,7 +151,7 @@ impl Case<'_> {
         };
         let cost = self.shape.members.search_where(&wanted, &[], may_hold, |member, point: &[i64]| {
             if point[WINDOW_AXIS] == !window {
-                found.push((member, Point::from_slice(point)));
+                found.push((member, Point::from(point)));
             }
             window
         });
@@ -252,7 +252,7 @@ impl AbsenceOperator<'_> {
         visit: &mut impl FnMut(&mut Case<'_>) -> Option<()>,
     ) -> Option<()> {
         let mut left_rows = shape.left.rows(left, allowance)?;
-        let mut right_rows: SmallVec<[(usize, TupleRow); 2]> = SmallVec::new();
+        let mut right_rows: SmallVec<(usize, TupleRow), 2> = SmallVec::new();
         for (position, partner) in partners.iter().enumerate().filter(|_| !left_rows.is_empty()) {
             for row in &mut shape.right.rows(&self.state.tuples[partner.tuple], allowance)? {
                 right_rows.push((position, std::mem::take(row)));
@@ -276,7 +276,7 @@ impl AbsenceOperator<'_> {
                 let from = right_rows.partition_point(|(_, right)| shape.right.key(right) < key);
                 right_rows[from..].iter().take_while(move |(_, right)| shape.right.key(right) == key)
             });
-            let mut matches: SmallVec<[RowMatch<'_>; 2]> = SmallVec::new();
+            let mut matches: SmallVec<RowMatch<'_>, 2> = SmallVec::new();
             for (partner, right) in with_same_key {
                 allowance.charge(MATCH_COST)?;
                 let tuple = &self.state.tuples[partners[*partner].tuple];
@@ -300,8 +300,7 @@ impl AbsenceOperator<'_> {
                         // The request is a twin of every such reply, so only the node of the reply counts as evidence.
                         let has_same_root =
                             |other: &&Partner| self.state.tuples[other.tuple].roots[0].root == tuple.roots[0].root;
-                        let same_node: SmallVec<[Partner; 2]> =
-                            partners.iter().filter(has_same_root).copied().collect();
+                        let same_node: SmallVec<Partner, 2> = partners.iter().filter(has_same_root).copied().collect();
                         self.twin_regions(shape, left, tuple, &same_node, key, allowance)?
                     }
                     Some(TwinTest::Any) => self.twin_regions(shape, left, tuple, partners, key, allowance)?,
@@ -373,7 +372,7 @@ impl AbsenceOperator<'_> {
     }
 
     /// Returns the inputs of a shape's condition in a left and a right row.
-    pub(super) fn input_texts(&self, shape: &Shape, left: &TupleRow, right: &TupleRow) -> SmallVec<[&str; 4]> {
+    pub(super) fn input_texts(&self, shape: &Shape, left: &TupleRow, right: &TupleRow) -> SmallVec<&str, 4> {
         let texts = shape.form.iter().flat_map(|form| &form.inputs).map(|input| {
             let (layout, row) = if input.is_left { (&shape.left, left) } else { (&shape.right, right) };
             layout.value(row, input.operand).map_or("", |value| self.state.values.verbatim(value))

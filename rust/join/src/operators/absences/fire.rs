@@ -52,7 +52,7 @@ pub(super) struct DueResult {
     pub(super) since: u64,
     newest: u64,
     /// The values that the edges of an absence compare.
-    pub(super) key: SmallVec<[ValueId; 2]>,
+    pub(super) key: SmallVec<ValueId, 2>,
     /// Whether a reply came just before the request, or another witness ties with the partner of `NEXT`.
     pub(super) is_tied: bool,
     /// Whether a late or refused document may have been a nearer partner of `NEXT`, or a partner of the absence.
@@ -108,7 +108,7 @@ fn merge_versions(results: &mut Vec<DueResult>) {
 /// The id of a document, and the error that has kept it from being a partner.
 type UnknownPartner = (Arc<str>, Arc<str>);
 
-type VersionedMembers = SmallVec<[(ShapeMember, u64); 4]>;
+type VersionedMembers = SmallVec<(ShapeMember, u64), 4>;
 
 /// Everything that is due for a watch at one time.
 #[derive(Debug, Default)]
@@ -163,7 +163,7 @@ impl AbsenceOperator<'_> {
             self.report(population, left, awaited, reported_due, result, &mut fired);
         }
         if awaited.is_next {
-            let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&self.watches.by_id[id].partners);
+            let mut partners: SmallVec<Partner, 4> = SmallVec::from(&self.watches.by_id[id].partners[..]);
             partners.iter_mut().for_each(|partner| partner.is_waiting &= self.state.tuples[partner.tuple].time > due);
             self.watches.by_id[id].partners.copy_from_slice(&partners);
             self.set_times(id, self.first_waiting(&partners), end);
@@ -232,7 +232,7 @@ impl AbsenceOperator<'_> {
                 {
                     for member in std::mem::take(&mut members) {
                         let (query, mut single) =
-                            (&population.queries()[member.0.query], VersionedMembers::from_elem(member, 1));
+                            (&population.queries()[member.0.query], smallvec::from_elem(member, 1));
                         match self.possible_loss_of(population, case, watch, Some(query), due) {
                             None => members.push(member),
                             loss => self.add_results(
@@ -317,7 +317,7 @@ impl AbsenceOperator<'_> {
         let right = row_match.map(|row_match| watch.partners[row_match.partner].tuple);
         let nodes = self.output_nodes(&population.queries()[first.query].key, case, watch, row, row_match);
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
-        let key = SmallVec::from_slice(key);
+        let key = SmallVec::from(key);
         let untied = Self::certain_members(case, row_match, elapsed, |other| self.is_rival(watch, row_match, other))?;
         let without_late_request = Self::certain_members(case, row_match, elapsed, |other| other.is_late_request())?;
         let (mut unknown_partners, time) =

@@ -149,7 +149,7 @@ impl AbsenceOperator<'_> {
         is_left: bool,
         (shortest, longest): (i64, i64),
     ) {
-        let (tuple, mut found) = (&self.state.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
+        let (tuple, mut found) = (&self.state.tuples[id], SmallVec::<(i64, TupleId), 4>::new());
         let mut hot = Vec::new();
         for operand in operands.iter().copied() {
             let edges = &population.parts().operands[operand];
@@ -221,7 +221,7 @@ impl AbsenceOperator<'_> {
             |id, left: &Tuple| !is_watched(left, time, serial) || self.watches.find(id, queries.awaited).is_some();
         let mut index = self.state.take_index(population, key, IndexPurpose::Awaiting(queries.awaited), is_needed);
         let mut allowance = Allowance(self.state.settings.cost_limit);
-        let mut unreached = SmallVec::<[*const Shape; 4]>::new();
+        let mut unreached = SmallVec::<*const Shape, 4>::new();
         for shape in queries.shapes.iter().take_while(|_| !index.groups.is_empty()) {
             let rows = shape.right.rows(&self.state.tuples[right], &mut allowance);
             unreached.extend(rows.is_some_and(|rows| rows.is_empty()).then_some(Arc::as_ptr(shape)));

@@ -59,9 +59,9 @@ pub(super) struct FlatTuple<'f> {
     pub(super) source: SourceId,
     version: u64,
     since: u64,
-    roots: SmallVec<[FlatRoot<'f>; 2]>,
+    roots: SmallVec<FlatRoot<'f>, 2>,
     pub(super) bindings: Vec<Binding>,
-    pub(super) cells: SmallVec<[FlatCell<'f>; 4]>,
+    pub(super) cells: SmallVec<FlatCell<'f>, 4>,
 }
 
 /// Writes a number in groups of seven bits, the lowest first.
@@ -183,7 +183,7 @@ pub(super) struct PackedWatches {
     /// By a 32-bit hash of each compared value. A collision only unpacks a tuple needlessly.
     by_value: BTreeSet<(u32, WatchId)>,
     /// A packed tuple has only the digests of its sets. These clones keep the sets in the pool.
-    sets: BTreeMap<WatchId, SmallVec<[NumberSet; 2]>>,
+    sets: BTreeMap<WatchId, SmallVec<NumberSet, 2>>,
     pub(super) count: usize,
     bytes: usize,
 }

@@ -48,7 +48,7 @@ struct ClassAxes<'p> {
     population: &'p Population,
     class: &'p QuietClass,
     /// The axis in the class for each bound of the shape.
-    bounds: SmallVec<[usize; 4]>,
+    bounds: SmallVec<usize, 4>,
 }
 
 impl<'p> ClassAxes<'p> {

@@ -9,7 +9,7 @@ use crate::plan::parts::{OperandId, PatternNodeId};
 use crate::plan::patterns::measures::Measure;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Values;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 const ROW_COST: u64 = 20;
 
@@ -30,9 +30,9 @@ impl Allowance {
 #[derive(Clone, Debug, Default)]
 pub(super) struct TupleRow {
     /// For each pattern node of the layout, a position among the tuple's bindings.
-    bindings: SmallVec<[u32; 4]>,
+    bindings: SmallVec<u32, 4>,
     /// The value of each operand of the layout: the key, the measures, and then the inputs of the condition.
-    values: SmallVec<[ValueId; 4]>,
+    values: SmallVec<ValueId, 4>,
 }
 
 impl RowLayout {
@@ -69,11 +69,11 @@ impl RowLayout {
 
     /// Returns the rows that have all their nodes and values, or `None` if the allowance runs out.
     #[inline]
-    pub(super) fn rows(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<[TupleRow; 1]>> {
+    pub(super) fn rows(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<TupleRow, 1>> {
         match self.only_row(tuple) {
             Some(row) => {
                 allowance.charge((self.nodes.len() - 1 + 2 * self.operands.len()) as u64)?;
-                Some(SmallVec::from_buf([row]))
+                Some(SmallVec::from([row]))
             }
             None => self.expand(tuple, allowance),
         }
@@ -98,15 +98,15 @@ impl RowLayout {
             *value = tuple.cells.iter().find(|cell| (cell.operand, cell.binding) == wanted)?.value;
         }
         Some(TupleRow {
-            bindings: SmallVec::from_buf_and_len(bindings, nodes.len()),
-            values: SmallVec::from_buf_and_len(values, operands.len()),
+            bindings: SmallVec::inline_with_length(bindings, nodes.len()),
+            values: SmallVec::inline_with_length(values, operands.len()),
         })
     }
 
     /// Starts with the root, extends the rows by one pattern node at a time, and then fills in the values. Scanning
     /// eight bindings costs one unit.
-    fn expand(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<[TupleRow; 1]>> {
-        let mut rows = SmallVec::from_buf([TupleRow::default()]);
+    fn expand(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<TupleRow, 1>> {
+        let mut rows = SmallVec::from([TupleRow::default()]);
         rows[0].bindings.push(0);
         for (pattern_node, parent) in &self.nodes[1..] {
             let range = tuple.binding_range(*pattern_node);
@@ -132,9 +132,9 @@ impl RowLayout {
         }
         for (operand, node) in &self.operands {
             allowance.charge(1 + (rows.len() + tuple.bindings.len() / 8) as u64)?;
-            let mut column: SmallVec<[Option<ValueId>; 8]> = smallvec![None; tuple.bindings.len()];
+            let mut column: SmallVec<Option<ValueId>, 8> = smallvec::from_elem(None, tuple.bindings.len());
             tuple.cells_of(*operand).for_each(|cell| column[cell.binding as usize] = Some(cell.value));
-            rows.retain(|row| {
+            rows.retain_mut(|row| {
                 column[row.bindings[*node as usize] as usize].map(|value| row.values.push(value)).is_some()
             });
         }

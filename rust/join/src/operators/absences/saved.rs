@@ -38,7 +38,8 @@ fn renumbered(mut flat: FlatTuple<'_>, mut translate: impl FnMut(IdKind, u32) ->
     for binding in &mut flat.bindings {
         binding.pattern_node = translate(IdKind::PatternNode, binding.pattern_node).unwrap_or(u32::MAX);
     }
-    flat.cells.retain(|cell| translate(IdKind::Operand, cell.operand).map(|operand| cell.operand = operand).is_some());
+    flat.cells
+        .retain_mut(|cell| translate(IdKind::Operand, cell.operand).map(|operand| cell.operand = operand).is_some());
     Some(flat)
 }
 

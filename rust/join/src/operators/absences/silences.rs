@@ -72,7 +72,7 @@ impl ReportedSilences {
 /// `add` and `next_timer`, and then calls `finish`.
 #[derive(Debug, Default)]
 pub(crate) struct SilenceBatch {
-    fired: SmallVec<[TimerOutput; 1]>,
+    fired: SmallVec<TimerOutput, 1>,
     /// The values and timestamps whose watches have been found already.
     searched: BTreeSet<(ValueId, i64, Awaited)>,
     related_timers: BTreeSet<Timer>,
@@ -119,13 +119,13 @@ impl SilenceBatch {
         population: &Population,
         operator: &mut AbsenceOperator<'_>,
         is_final: bool,
-    ) -> SmallVec<[TimerOutput; 1]> {
+    ) -> SmallVec<TimerOutput, 1> {
         // A bucket derives all its watches again in each batch, and keeps its own record of reported results.
         let may_recur = operator.state.partition.is_none() && (!is_final || !operator.watches.silences.is_empty());
         if self.fired.iter().map(|fired| fired.silences.len()).sum::<usize>() + usize::from(may_recur) < 2 {
             return self.fired;
         }
-        let mut witnesses: BTreeMap<_, SmallVec<[(usize, usize); 1]>> = BTreeMap::new();
+        let mut witnesses: BTreeMap<_, SmallVec<(usize, usize), 1>> = BTreeMap::new();
         for (number, fired) in self.fired.iter_mut().enumerate() {
             for Silence { position, left, key, .. } in std::mem::take(&mut fired.silences) {
                 let silence = (fired.results[position].query, operator.state.tuples[left].time, key);

@@ -49,7 +49,7 @@ impl AbsenceOperator<'_> {
                 let value = tuple.value(input.operand, layout.binding_position(row, input.pattern_node) as u32)?;
                 Some(self.state.values.verbatim(value))
             });
-            let Some(texts) = texts.collect::<Option<SmallVec<[&str; 4]>>>() else { return Some(Vec::new()) };
+            let Some(texts) = texts.collect::<Option<SmallVec<&str, 4>>>() else { return Some(Vec::new()) };
             let point = unrestricted_point(shape, 0, ANY_VERSION);
             return Some(Region::of_condition(shape, &point, &texts, false, allowance)?.0.into_iter().collect());
         }
@@ -80,7 +80,7 @@ impl AbsenceOperator<'_> {
         partners: &[Partner],
         key: &[ValueId],
         allowance: &mut Allowance,
-    ) -> Option<SmallVec<[TupleRow; 1]>> {
+    ) -> Option<SmallVec<TupleRow, 1>> {
         let mut rows = SmallVec::new();
         let partners = if shape.left.mention_position.is_some() { &[] } else { partners };
         let tuples = partners.iter().map(|partner| &self.state.tuples[partner.tuple]);

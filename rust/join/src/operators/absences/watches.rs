@@ -131,7 +131,7 @@ pub(crate) struct Watches {
 }
 
 /// A result's query, documents and output nodes, and the first version that sees its tuples.
-pub(super) type ResultKey = (ShapeMember, SmallVec<[DocumentId; 2]>, OutputNodes, u64);
+pub(super) type ResultKey = (ShapeMember, SmallVec<DocumentId, 2>, OutputNodes, u64);
 
 impl Watches {
     pub(super) fn find(&self, left: TupleId, awaited: Awaited) -> Option<WatchId> {

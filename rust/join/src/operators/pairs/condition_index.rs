@@ -265,7 +265,7 @@ impl ConditionSearch<'_> {
         let (pair, query) = (self.pair, &self.population.queries()[group.any_query]);
         let condition = query.key.condition.as_ref()?;
         let form = &*condition.form;
-        let (mut values, mut has_choice) = (SmallVec::<[&str; 4]>::new(), false);
+        let (mut values, mut has_choice) = (SmallVec::<&str, 4>::new(), false);
         for input in &form.inputs {
             let mut cells = pair.tuple(input.is_left).cells_of(input.operand);
             values.push(pair.values.verbatim(cells.next()?.value));
@@ -299,12 +299,12 @@ impl ConditionSearch<'_> {
         let goal = ProofGoal { query, outputs: &outputs, checks: ProofChecks::Equalities };
         let payer = Payer::Condition(group.form);
         let choices = Proof::solve(goal, parts, pair.values, Some(pair.left), pair.right, self.budget, payer)?;
-        let mut seen: HashSet<SmallVec<[ValueId; 4]>, FixedState> = HashSet::default();
+        let mut seen: HashSet<SmallVec<ValueId, 4>, FixedState> = HashSet::default();
         let mut by_query: HashMap<QueryId, CandidateQuery, FixedState> = HashMap::default();
         for nodes in choices {
             let ids = columns.iter().map(|(position, by_node)| by_node.get(&nodes[*position]).copied());
-            let Some(ids) = ids.collect::<Option<SmallVec<_>>>() else { continue };
-            let values: SmallVec<[&str; 4]> = ids.iter().map(|id| pair.values.verbatim(*id)).collect();
+            let Some(ids) = ids.collect::<Option<SmallVec<_, _>>>() else { continue };
+            let values: SmallVec<&str, 4> = ids.iter().map(|id| pair.values.verbatim(*id)).collect();
             if !seen.insert(ids) {
                 continue;
             }

@@ -71,7 +71,7 @@ pub(crate) struct Decision {
     /// Whether [`Query::may_lose_ties`] has held for any query.
     pub(super) may_lose_ties: bool,
     /// The queries whose right tuple must not be earlier.
-    pub(super) forward: SmallVec<[CandidateQuery; 1]>,
+    pub(super) forward: SmallVec<CandidateQuery, 1>,
     /// The queries whose right tuple may also be earlier, such as `JOIN`.
     pub(super) two_way: Vec<CandidateQuery>,
     /// The queries with thresholds or a lower bound, and no `WHERE`: forward at 0, and two-way at 1.

@@ -107,7 +107,7 @@ impl PairOperator<'_> {
         let can_defer = |source| {
             may_defer && population.parts().sources.get(source).is_some_and(|source| source.chain_uses.may_defer())
         };
-        let (mut to_defer, mut refused) = (SmallVec::<[SourceId; 2]>::new(), SmallVec::<[SourceId; 2]>::new());
+        let (mut to_defer, mut refused) = (SmallVec::<SourceId, 2>::new(), SmallVec::<SourceId, 2>::new());
         let (mut samples, mut postings) = (None, 0);
         // The tuples of a document have one timestamp, so a long list is read once for all of them.
         let mut by_value = HashMap::<ValueId, _, FixedState>::default();
@@ -186,7 +186,7 @@ impl PairOperator<'_> {
     fn is_busy(&mut self, population: &Population, tuple: &Tuple, postings: &mut usize) -> bool {
         // For each source, the edges that hold with any stored tuple, and those that hold through long lists. Sets across
         // sources would seldom recur, and each new set needs a decision.
-        let mut by_source = SmallVec::<[(SourceId, EdgeSetId, EdgeSetId); 4]>::new();
+        let mut by_source = SmallVec::<(SourceId, EdgeSetId, EdgeSetId), 4>::new();
         for cell in &tuple.cells {
             let Some(operand) = population.parts().operands.get(cell.operand).filter(|operand| operand.is_joined())
             else {

@@ -110,7 +110,7 @@ impl PairState {
     }
 }
 
-type DocumentIds = SmallVec<[DocumentId; 2]>;
+type DocumentIds = SmallVec<DocumentId, 2>;
 
 /// The work list and the results while one document is joined. The engine creates it for each attempt.
 pub(crate) struct JoinRun<'p> {
@@ -122,7 +122,7 @@ pub(crate) struct JoinRun<'p> {
     /// The joined tuples. They are stored only at the end, so that they do not find each other.
     pub(crate) done: Vec<Tuple>,
     /// The sources whose tuples of the document are deferred, sorted.
-    deferred: SmallVec<[SourceId; 2]>,
+    deferred: SmallVec<SourceId, 2>,
     /// Whether a bucket forms the pairs of deferred tuples. These go only to chains: each result was reported when its
     /// last document came.
     pub(crate) is_rebuilding: bool,
@@ -517,7 +517,7 @@ impl PairOperator<'_> {
     }
 
     /// Walks the chosen lists, and accumulates the edges of each stored tuple in its head. Returns those tuples.
-    fn collect_edges(&mut self, run: &mut JoinRun<'_>, lists: &ListPlan<'_>, payer: &Payer) -> SmallVec<[TupleId; 8]> {
+    fn collect_edges(&mut self, run: &mut JoinRun<'_>, lists: &ListPlan<'_>, payer: &Payer) -> SmallVec<TupleId, 8> {
         let mut touched = SmallVec::new();
 
         for list in &lists.walked {

@@ -46,7 +46,7 @@ struct CountedGroup {
 /// How each posting list of a new tuple is handled.
 #[derive(Default)]
 pub(super) struct ListPlan<'p> {
-    pub(super) walked: SmallVec<[PostingList<'p>; 2]>,
+    pub(super) walked: SmallVec<PostingList<'p>, 2>,
     pub(super) search: Option<Box<HotSearch>>,
     /// All lists that are not walked, including the counted and the searched lists.
     skipped: Vec<PostingList<'p>>,
@@ -70,7 +70,7 @@ impl PairOperator<'_> {
         payer: &Payer,
     ) -> ListPlan<'p> {
         let parts = run.population.parts();
-        let mut lists = SmallVec::<[PostingList<'p>; 2]>::new();
+        let mut lists = SmallVec::<PostingList<'p>, 2>::new();
         let mut before = None;
         for cell in &tuple.cells {
             if before.replace((cell.operand, cell.value)) == Some((cell.operand, cell.value)) {
@@ -99,7 +99,7 @@ impl PairOperator<'_> {
         tuple: &Tuple,
         is_left: bool,
         payer: &Payer,
-        mut lists: SmallVec<[PostingList<'p>; 2]>,
+        mut lists: SmallVec<PostingList<'p>, 2>,
     ) -> ListPlan<'p> {
         let population = run.population;
         lists.sort_by_key(|list| std::cmp::Reverse(list.length));
@@ -169,7 +169,7 @@ impl PairOperator<'_> {
     ) {
         let (population, mut by_source) = (run.population, BTreeMap::new());
         let mut is_selective = false;
-        let mut searched = SmallVec::<[(usize, OperandId); 2]>::new();
+        let mut searched = SmallVec::<(usize, OperandId), 2>::new();
         for (position, list) in lists.walked.iter().enumerate() {
             let groups =
                 self.state.hot_keys.get(&list.value).into_iter().flat_map(|hot_key| hot_key.groups.iter().flatten());

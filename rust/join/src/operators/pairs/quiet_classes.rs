@@ -145,7 +145,7 @@ impl PairOperator<'_> {
             pair.side(is_left).value_at(operand, choice[position])
         };
         let (nodes, sides) =
-            (OutputNodes::from_slice(&choice[..key.outputs.len()]), [true, false].map(|side| Some(pair.side(side))));
+            (OutputNodes::from(&choice[..key.outputs.len()]), [true, false].map(|side| Some(pair.side(side))));
         let quiet_key = PairKey::of(population, key, [pair.tuple, pair.partner], pair.is_left, &nodes);
         let all = pair.class.all_members(population);
         let members = quiet_key.as_ref().and_then(|key| run.saturation.unsaturated(pair.class.id, key)).unwrap_or(&all);
@@ -189,7 +189,7 @@ impl PairOperator<'_> {
         let (payer, mut cost) = (Payer::QuietGroup(class.id), 0);
         (!members.is_empty() && budget.charge(payer.clone(), CHOICE_COST)).then_some(())?;
         let measures = class.dimensions.iter().map(|dimension| value_of(dimension.is_left, dimension.operand));
-        let measures: SmallVec<[Measure; 4]> =
+        let measures: SmallVec<Measure, 4> =
             measures.map(|value| Some(values.measure(value?))).collect::<Option<_>>()?;
         let (mut passing, mut test) = (passing_blocks((pair.gap(), pair.gap()), &pair.versions(), &measures), None);
         if let Some(condition) = &key.condition {
@@ -198,7 +198,7 @@ impl PairOperator<'_> {
                 .inputs
                 .iter()
                 .map(|input| Some(values.verbatim(value_of(input.is_left, input.operand)?)));
-            let inputs: SmallVec<[&str; 4]> = inputs.collect::<Option<_>>()?;
+            let inputs: SmallVec<&str, 4> = inputs.collect::<Option<_>>()?;
             if let Some(terms) = &class.terms {
                 cost += test.insert(terms.test(&inputs)).preselect(budget.available_to(&payer));
             } else {
@@ -226,8 +226,8 @@ impl PairOperator<'_> {
 
 /// Returns the outputs of the queries, followed by the other nodes that `WHERE` and the thresholds read. Returns `None` if
 /// trying all combinations of the added nodes would cost more than a proof for each query.
-fn nodes_to_choose(population: &Population, pair: ClassPair<'_, '_>) -> Option<SmallVec<[QueryOutput; 8]>> {
-    let mut nodes = SmallVec::<[_; 8]>::from_slice(&pair.query.key.outputs);
+fn nodes_to_choose(population: &Population, pair: ClassPair<'_, '_>) -> Option<SmallVec<QueryOutput, 8>> {
+    let mut nodes = SmallVec::<_, 8>::from(&pair.query.key.outputs[..]);
     for input in pair.query.key.condition.iter().flat_map(|condition| &condition.form.inputs) {
         let node = node_of(population, input.is_left, input.operand);
         nodes.extend((!nodes.contains(&node)).then_some(node));

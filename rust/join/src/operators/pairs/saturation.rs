@@ -30,7 +30,7 @@ use smallvec::SmallVec;
 /// A query is saturated for at most so many quiet keys.
 const MAX_KEYS: usize = 16;
 
-type KeyValues = SmallVec<[ValueId; 4]>;
+type KeyValues = SmallVec<ValueId, 4>;
 
 /// The first and the last version of the subscriptions that get a pair.
 type Versions = (u64, u64);
@@ -40,7 +40,7 @@ fn includes(outer: Versions, inner: Versions) -> bool {
 }
 
 /// The parts of a quiet key that differ between the pairs of a new tuple: whether the partner has the value, and its operand.
-type VaryingParts = SmallVec<[(bool, OperandId); 2]>;
+type VaryingParts = SmallVec<(bool, OperandId), 2>;
 
 /// The quiet key of a result, as far as it differs between the pairs of a new tuple.
 pub(super) struct PairKey {
@@ -100,7 +100,7 @@ impl<T> ByQuietKey<T> {
         let choices = |&(is_of_partner, operand): &(bool, OperandId)| {
             if is_of_partner { of_partner(operand) } else { distinct_values(tuple, operand) }
         };
-        let choices: SmallVec<[KeyValues; 2]> = self.varying.iter().map(choices).collect();
+        let choices: SmallVec<KeyValues, 2> = self.varying.iter().map(choices).collect();
         let mut possible =
             self.records.iter().filter(|(key, _)| key.iter().zip(&choices).all(|(value, all)| all.contains(value)));
         possible.clone().count() == choices.iter().map(KeyValues::len).fold(1, usize::saturating_mul).max(1)
@@ -163,7 +163,7 @@ impl<'p> Saturation<'p> {
         let Some((query, by_key)) = self.classes.get(&id) else { return false };
         let (class, condition) = (population.quiet_groups.class(id), &population.queries()[*query].key.condition);
         let side = |is_left| if is_left { pairs.left } else { pairs.right };
-        let measures: SmallVec<[_; 4]> =
+        let measures: SmallVec<_, 4> =
             class.dimensions.iter().map(|dimension| side(dimension.is_left).max_measure(dimension.operand)).collect();
         let versions = partners.min_since.max(tuple.since)..=partners.max_version.min(tuple.version);
         let passing = passing_blocks(pairs.left.gaps_to(pairs.right), &versions, &measures);

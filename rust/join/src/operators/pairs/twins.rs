@@ -116,6 +116,6 @@ impl PairOperator<'_> {
         let results = prove(left, right, &outputs, ProofChecks::All).into_iter().flatten();
         let results = results
             .filter(|nodes| is_in_bucket(nodes) && !excluded.contains(&key_of(right, &outputs, nodes, &operands)));
-        Some(results.map(|nodes| OutputNodes::from_slice(&nodes[..query.key.outputs.len()])).collect())
+        Some(results.map(|nodes| OutputNodes::from(&nodes[..query.key.outputs.len()])).collect())
     }
 }

@@ -185,7 +185,7 @@ pub(super) fn read_notification(
 }
 
 /// A new result as a burst of its own, with the ids of its documents.
-pub(crate) type NewQuietResult = (Burst, SmallVec<[Arc<str>; 2]>);
+pub(crate) type NewQuietResult = (Burst, SmallVec<Arc<str>, 2>);
 
 /// The positions in these two arrays are part of the stored format.
 const KINDS: [NotificationKind; 3] = [NotificationKind::Match, NotificationKind::Absence, NotificationKind::Total];

@@ -48,7 +48,7 @@ pub(super) fn keys_of(group: QuietId) -> RangeInclusive<TimelineKey> {
 pub(crate) type LoggedResult = (QuietId, Arc<str>, TimelineEntry);
 
 /// A new result, with the ids of its documents.
-pub(crate) type UnstoredEntry = (LoggedResult, SmallVec<[Arc<str>; 2]>);
+pub(crate) type UnstoredEntry = (LoggedResult, SmallVec<Arc<str>, 2>);
 
 /// The properties of a quiet group that decide how long its timelines are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -23,16 +23,16 @@ pub(super) struct Arrival<'s> {
     sums: (Amount, Amount),
     /// For each distinct text in the rows, its last position in the series, sorted. A text is new to the windows that
     /// start after that position.
-    last_positions: SmallVec<[Option<usize>; 2]>,
+    last_positions: SmallVec<Option<usize>, 2>,
 }
 
 pub(super) fn numbers<'r>(rows: impl Iterator<Item = &'r SeriesRow>) -> impl Iterator<Item = Decimal> {
     rows.filter_map(|row| if let SeriesValue::Number(number) = row.value { Some(number) } else { None })
 }
 
-pub(super) fn distinct_texts<'r>(rows: impl Iterator<Item = &'r SeriesRow>) -> SmallVec<[&'r ValueKey; 2]> {
+pub(super) fn distinct_texts<'r>(rows: impl Iterator<Item = &'r SeriesRow>) -> SmallVec<&'r ValueKey, 2> {
     let texts = rows.filter_map(|row| if let SeriesValue::Text(text) = &row.value { Some(text) } else { None });
-    let mut texts: SmallVec<[&ValueKey; 2]> = texts.collect();
+    let mut texts: SmallVec<&ValueKey, 2> = texts.collect();
     texts.sort_unstable();
     texts.dedup();
     texts

@@ -12,7 +12,7 @@ use std::hash::BuildHasher;
 use std::num::NonZeroU32;
 
 /// A value in its stored form, as a text or a hash.
-pub(super) type ValueKey = SmallVec<[u8; 24]>;
+pub(super) type ValueKey = SmallVec<u8, 24>;
 
 #[derive(Debug)]
 struct Occurrence {

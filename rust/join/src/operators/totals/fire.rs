@@ -51,7 +51,7 @@ fn crossing_results(arrival: &Arrival<'_>, key: &str, crossed: &[CrossedConditio
                 let rows = arrival.rows.iter().filter(|row| row.counts_for(view.0, &condition.bounds));
                 distinct_documents(rows).into_iter().map(|origin| origin.document(arrival.time)).collect()
             });
-            let totals = SmallVec::from_buf([Some(total)]);
+            let totals = SmallVec::from([Some(total)]);
             (view, Arc::new(Crossing { key: key.clone(), totals, documents: documents.clone() }))
         }));
         QueryResult::of_total(

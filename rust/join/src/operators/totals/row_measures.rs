@@ -7,12 +7,12 @@ use crate::collections::number_sets::SetPool;
 use crate::plan::patterns::measures::Measure;
 use crate::plan::totals::block_bounds::BlockBounds;
 use sardonyx_index::bytes::{Read, Reader, Writer};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// The measures of the root of a total's block, by their numbers. All further measures are [`Measure::NONE`], and the
 /// last stored one never is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RootMeasures(SmallVec<[Measure; 2]>);
+pub(crate) struct RootMeasures(SmallVec<Measure, 2>);
 
 impl FromIterator<Measure> for RootMeasures {
     fn from_iter<I: IntoIterator<Item = Measure>>(measures: I) -> RootMeasures {
@@ -60,7 +60,7 @@ impl RootMeasures {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RowMeasures {
     /// There is usually one root, but nested roots can share the aggregated node.
-    per_root: SmallVec<[RootMeasures; 1]>,
+    per_root: SmallVec<RootMeasures, 1>,
     /// Whether the value counts only for bounds that equal the measures. A restored series may have a copy of the value for
     /// each threshold, and each total must count just its own copy.
     is_exact: bool,
@@ -68,7 +68,7 @@ pub(crate) struct RowMeasures {
 
 impl RowMeasures {
     pub(super) fn up_to(measures: RootMeasures) -> RowMeasures {
-        RowMeasures { per_root: smallvec![measures], is_exact: false }
+        RowMeasures { per_root: SmallVec::from([measures]), is_exact: false }
     }
 
     pub(crate) fn new(per_root: Vec<RootMeasures>, is_exact: bool) -> RowMeasures {
@@ -77,7 +77,7 @@ impl RowMeasures {
 
     pub(crate) fn exactly(bounds: &BlockBounds) -> RowMeasures {
         let measures = bounds.as_slice().iter().copied().map(Measure::UpTo).collect();
-        RowMeasures { per_root: smallvec![measures], is_exact: true }
+        RowMeasures { per_root: SmallVec::from([measures]), is_exact: true }
     }
 
     /// For a value that was stored without measures. Only subscriptions without bounds are old enough to see it.

@@ -28,7 +28,7 @@ use hashbrown::HashMap;
 use sardonyx_document::NodeId;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use sardonyx_transform::error::TransformError;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -40,9 +40,9 @@ const READ_BYTES_PER_UNIT: usize = 4;
 const SHOWN_CHARACTERS: usize = 60;
 
 /// The cells of one row: one for each key, followed by the aggregated value unless the column is a count.
-type RowCells<'t> = SmallVec<[&'t TupleCell; 3]>;
+type RowCells<'t> = SmallVec<&'t TupleCell, 3>;
 
-type SeriesRows = SmallVec<[SeriesRow; 1]>;
+type SeriesRows = SmallVec<SeriesRow, 1>;
 
 /// The rows of one document that wait for the end of the attempt. A grouping is identified by its first query.
 #[derive(Debug, Default)]
@@ -146,7 +146,7 @@ impl DocumentRows {
                 let Some(number) = self.parse_number(text, grouping, measures) else { return };
                 SeriesValue::Number(number)
             }
-            Some(cell) => SeriesValue::Text(ValueKey::from_slice(state.values.key(cell.value))),
+            Some(cell) => SeriesValue::Text(ValueKey::from(state.values.key(cell.value))),
         };
         if !self.is_last_series(state, grouping, choice) {
             let key: String = keys.iter().map(|cell| state.values.verbatim(cell.value)).collect();
@@ -192,7 +192,7 @@ fn root_measures(population: &Population, state: &State, tuple: &Tuple, strictes
     if strictest.is_empty() {
         return RootMeasures::default();
     }
-    let mut measures: SmallVec<[Measure; 8]> = smallvec![Measure::NONE; strictest.as_slice().len()];
+    let mut measures: SmallVec<Measure, 8> = smallvec::from_elem(Measure::NONE, strictest.as_slice().len());
     for cell in tuple.cells.iter().filter(|cell| cell.binding == 0) {
         let number = population.parts().operands.get(cell.operand).and_then(|operand| operand.reading.measure_number());
         if let Some(number) = number.filter(|number| strictest.get(*number as usize) != OMITTED) {
@@ -221,7 +221,7 @@ fn choices<'t>(
     (grouping, value): (&Grouping, Option<OperandId>),
     tuple: &'t Tuple,
     budget: &mut ResourceBudget,
-) -> SmallVec<[RowCells<'t>; 1]> {
+) -> SmallVec<RowCells<'t>, 1> {
     let (query, parts) = (grouping.any_query(population), population.parts());
     let operands = || grouping.key.keys.iter().copied().chain(value);
     if query.right.nodes.iter().all(|pattern_node| tuple.binding_range(*pattern_node).len() == 1) {
@@ -231,7 +231,7 @@ fn choices<'t>(
     let payer = Payer::Totals(grouping.queries[0]);
     let is_read =
         |output: &QueryOutput| operands().any(|operand| parts.operands[operand].pattern_node == output.pattern_node);
-    let outputs: SmallVec<[QueryOutput; 3]> = query.key.outputs.iter().copied().filter(is_read).collect();
+    let outputs: SmallVec<QueryOutput, 3> = query.key.outputs.iter().copied().filter(is_read).collect();
     let goal = ProofGoal { query, outputs: &outputs, checks: ProofChecks::All };
     let chosen = Proof::solve(goal, parts, &state.values, None, tuple, budget, payer).unwrap_or_default();
     let read_cells = operands().filter(|_| !chosen.is_empty()).flat_map(|operand| tuple.cells_of(operand));

@@ -66,7 +66,7 @@ impl SeriesFormat<'_> {
         };
         let value = match aggregate {
             Aggregate::Count => SeriesValue::Root,
-            Aggregate::CountDistinct => SeriesValue::Text(ValueKey::from_slice(reader.block()?)),
+            Aggregate::CountDistinct => SeriesValue::Text(ValueKey::from(reader.block()?)),
             Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => {
                 SeriesValue::Number(Decimal::read(reader)?)
             }

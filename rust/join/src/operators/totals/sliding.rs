@@ -82,7 +82,7 @@ struct SlidingTotal {
     positions: Range<usize>,
     sums: SignedSums,
     /// How many of the values have each number of digits after the point.
-    scales: SmallVec<[u32; 4]>,
+    scales: SmallVec<u32, 4>,
 }
 
 impl SlidingTotal {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 const FEW_COHORTS: usize = 2;
 
 /// A window, and a cohort of versions.
-type Views = SmallVec<[(i64, RangeInclusive<u64>); FEW_COHORTS + 1]>;
+type Views = SmallVec<(i64, RangeInclusive<u64>), { FEW_COHORTS + 1 }>;
 
 /// A change of a window, as the subscriptions of the versions `since` see it.
 #[derive(Debug)]

@@ -37,7 +37,7 @@ impl ColumnStatistics {
 
 #[derive(Clone, Debug)]
 pub(super) struct WindowSummary {
-    pub(super) columns: SmallVec<[ColumnStatistics; 2]>,
+    pub(super) columns: SmallVec<ColumnStatistics, 2>,
     /// Whether the key has been seen since before the window, with no gap longer than the window. Until then, a
     /// comparison such as `count() < 3` must not hold, or every new key would trigger it.
     pub(super) is_fully_observed: bool,
@@ -46,7 +46,7 @@ pub(super) struct WindowSummary {
 impl WindowSummary {
     /// Returns the value for each comparison of a form, or `None` where the aggregate has no value or needs a fully
     /// observed window.
-    pub(super) fn comparison_values(&self, form: &HavingForm) -> SmallVec<[Option<Level>; 2]> {
+    pub(super) fn comparison_values(&self, form: &HavingForm) -> SmallVec<Option<Level>, 2> {
         let value = |(aggregate, is_below): &(usize, bool)| {
             let (function, column) = form.aggregates[*aggregate];
             self.columns[column]

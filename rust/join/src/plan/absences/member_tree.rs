@@ -19,7 +19,7 @@ pub(crate) const MIN_GAP_AXIS: usize = 2;
 /// From here on, the axes hold the bounds of a query and the measures of a tuple.
 pub(crate) const FIRST_BOUND_AXIS: usize = 3;
 
-pub(crate) type Point = SmallVec<[i64; 8]>;
+pub(crate) type Point = SmallVec<i64, 8>;
 
 pub(crate) fn reaches(limits: &[i64], point: &[i64]) -> bool {
     point.iter().zip(limits).all(|(coordinate, limit)| coordinate <= limit)

@@ -11,9 +11,9 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug)]
 pub(crate) struct RowLayout {
     /// The pattern nodes, root first, each with the position of its parent in this list.
-    pub(crate) nodes: SmallVec<[(PatternNodeId, u32); 3]>,
+    pub(crate) nodes: SmallVec<(PatternNodeId, u32), 3>,
     /// The keys, then the measures, then the inputs of the condition, each with the position of its pattern node.
-    pub(crate) operands: SmallVec<[(OperandId, u32); 3]>,
+    pub(crate) operands: SmallVec<(OperandId, u32), 3>,
     pub(crate) key_count: usize,
     pub(crate) measure_count: usize,
     /// The position of the pattern node whose bindings are the keys of `sx:mentions`.

@@ -180,7 +180,7 @@ fn key_operands(population: &Population, key: &QueryKey, is_left: bool) -> Vec<O
 
 fn point_of(population: &Population, member: ShapeMember, since: u64) -> Point {
     let key = &population.queries()[member.query].key;
-    let mut point = Point::from_slice(&[!key.window, since.cast_signed(), key.min_gap]);
+    let mut point = Point::from([!key.window, since.cast_signed(), key.min_gap]);
     point.extend([true, false].iter().flat_map(|is_left| key.bounds_of(*is_left)).map(|bound| bound.min));
     point.extend(key.condition.iter().flat_map(|condition| condition.coordinates()));
     point
@@ -188,7 +188,7 @@ fn point_of(population: &Population, member: ShapeMember, since: u64) -> Point {
 
 /// What the queries of a shape have in common, besides their left source.
 fn shape_key(query @ Query { key, form, .. }: &Query) -> impl Eq + Hash + use<'_> {
-    let dimensions: SmallVec<[Dimension; 4]> = key.bounds.iter().map(|bound| bound.dimension).collect();
+    let dimensions: SmallVec<Dimension, 4> = key.bounds.iter().map(|bound| bound.dimension).collect();
 
     (
         Awaited::by(key),
@@ -229,7 +229,7 @@ fn change_count<K: Ord + Clone>(counts: &mut RedBlackTreeMapSync<K, usize>, key:
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WatchPlan {
     /// The queries that read the source on their left. A tuple opens one watch for each entry.
-    pub(crate) shapes: BTreeMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
+    pub(crate) shapes: BTreeMap<Awaited, SmallVec<Arc<Shape>, 1>>,
     /// Each query is listed under its first bound on the source's root that stands for a variant or a step. These are the
     /// replies that the queries of each such operand and bound await, with their counts.
     awaited_by_bound: BTreeMap<OperandId, RedBlackTreeMapSync<(i64, Awaited), usize>>,
@@ -296,7 +296,7 @@ impl WatchPlan {
         let mut is_bounded = false;
         for (is_left, _) in key.sides().filter(|(_, side_source)| *side_source == source) {
             let keys = &mut self.keys[usize::from(is_left)];
-            let operands = IdList::from_slice(&key_operands(population, key, is_left));
+            let operands = IdList::from(&key_operands(population, key, is_left)[..]);
             let count = keys.entry(operands.clone()).or_default();
             *count = count.wrapping_add_signed(change as i32);
             if *count == 0 {

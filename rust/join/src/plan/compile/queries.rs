@@ -509,7 +509,7 @@ pub(super) fn compile_pair(
         let edges = edges.iter().map(|edge| &parts.edges[*edge]);
         edges.map(|edge| parts.operands[if is_left { edge.left } else { edge.right }].pattern_node).collect()
     };
-    let outputs: SmallVec<[QueryOutput; 2]> = output_nodes.iter().map(output).collect();
+    let outputs: SmallVec<QueryOutput, 2> = output_nodes.iter().map(output).collect();
     searched_nodes.extend(
         outputs.iter().map(|output| output.pattern_node).filter(|id| parts.pattern_nodes[*id].key.parent.is_some()),
     );
@@ -585,7 +585,7 @@ pub(super) fn compile_single_block(
     parts: &Parts,
     references: PartReferences,
 ) -> CompiledStep {
-    let outputs: SmallVec<[QueryOutput; 2]> =
+    let outputs: SmallVec<QueryOutput, 2> =
         output_nodes.iter().map(|at| QueryOutput { is_left: false, pattern_node: compiled_side.nodes[at] }).collect();
     let pattern_nodes: Vec<PatternNodeId> = outputs.iter().map(|output| output.pattern_node).collect();
     let root = parts.sources[compiled_side.source].pattern_nodes[0];

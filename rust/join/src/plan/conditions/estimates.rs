@@ -12,7 +12,7 @@ use crate::plan::patterns::thresholds::{number_of_rank, rank_of_number};
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp, Constant, Expr, ExprId, Function, Type};
 use sardonyx_query::library::AtomicType::{self, Date, DateTime, DayTimeDuration, Double, Time, YearMonthDuration};
 use sardonyx_query::library::{self, xpath1_number::to_number};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::ops::RangeInclusive;
 
 const DAY_US: f64 = 86_400e6;
@@ -36,7 +36,7 @@ fn opposite(op: CompareOp) -> CompareOp {
 }
 
 /// Returns the subexpressions from which [`IntervalEvaluator`] estimates an expression, or nothing if it cannot.
-pub(super) fn estimated_operands(expression: &Expression, id: ExprId) -> SmallVec<[ExprId; 3]> {
+pub(super) fn estimated_operands(expression: &Expression, id: ExprId) -> SmallVec<ExprId, 3> {
     use Function::{Abs, Boolean, Ceiling, DaysFromDuration, Floor, Max, Min, Not, Number, Round};
     use library::ArithmeticOp::{Add, Divide, Multiply, Subtract};
     let query = expression.query();
@@ -48,9 +48,9 @@ pub(super) fn estimated_operands(expression: &Expression, id: ExprId) -> SmallVe
         | Expr::Value(_, a, b)
         | Expr::Arithmetic(ArithmeticOp::Add | ArithmeticOp::Subtract, a, b)
         | Expr::Arithmetic(ArithmeticOp::Multiply | ArithmeticOp::Divide, a, b)
-        | Expr::Calculate(Add | Subtract | Multiply | Divide, a, b) => smallvec![a, b],
-        Expr::Negate(a) | Expr::Minus(a) | Expr::Cast(_, _, a) => smallvec![a],
-        Expr::If(condition, yes, no) => smallvec![condition, yes, no],
+        | Expr::Calculate(Add | Subtract | Multiply | Divide, a, b) => SmallVec::from([a, b]),
+        Expr::Negate(a) | Expr::Minus(a) | Expr::Cast(_, _, a) => SmallVec::from([a]),
+        Expr::If(condition, yes, no) => SmallVec::from([condition, yes, no]),
         Expr::NumberConstant(slot) => expression.existential_at(slot).into_iter().collect(),
         Expr::Call(Boolean | Not | Number | Floor | Ceiling | Round, list)
         | Expr::Apply(Abs | Number | Floor | Ceiling | Round | DaysFromDuration, list)
@@ -71,11 +71,11 @@ pub(super) struct IntervalEvaluator<'e, 's> {
     form: &'e Form,
     inputs: &'e InputSummaries<'s>,
     /// The indexed constants of XPath 1.0, by slot.
-    constants: SmallVec<[(u32, Interval); 2]>,
+    constants: SmallVec<(u32, Interval), 2>,
     /// The smallest and the largest hash of each indexed string, by slot.
-    hashes: SmallVec<[(u32, (Fingerprint, Fingerprint)); 1]>,
+    hashes: SmallVec<(u32, (Fingerprint, Fingerprint)), 1>,
     /// The indexed constants of XPath 3.1, by the slot of their variable.
-    typed_constants: SmallVec<[(u32, Estimate); 2]>,
+    typed_constants: SmallVec<(u32, Estimate), 2>,
 }
 
 impl<'e, 's> IntervalEvaluator<'e, 's> {

@@ -42,7 +42,7 @@ use typed_comparisons::TypedComparison;
 pub(crate) type FormId = u32;
 
 /// The bounds of a condition, or the corresponding measures of a pair.
-pub(crate) type Coordinates = SmallVec<[i64; 4]>;
+pub(crate) type Coordinates = SmallVec<i64, 4>;
 
 fn reach(measures: &[i64], bounds: &[i64]) -> bool {
     measures.iter().zip(bounds).all(|(measure, bound)| measure >= bound)
@@ -166,7 +166,7 @@ impl Form {
                     error.get_or_insert(message);
                     possible.resize(possible.len() + conjunct.measure_count(), i64::MAX);
                 }
-                None if passes => possible.extend_from_slice(&measures[first..]),
+                None if passes => possible.extend_from_slice_copy(&measures[first..]),
                 None => return Some(FormResult::default()),
             }
             holds &= passes;

@@ -27,7 +27,7 @@ const MAX_ITEMS: usize = 16;
 
 /// The hash of a text or the rank of an ordered value, for finding equal values.
 pub(crate) type Fingerprint = i128;
-pub(crate) type Fingerprints = SmallVec<[Fingerprint; 2]>;
+pub(crate) type Fingerprints = SmallVec<Fingerprint, 2>;
 
 /// How a condition uses the items of a projection, which decides how the items are summarised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,7 +164,7 @@ impl Projection {
         }
         if self.usage == Usage::Equated && summary.interval.has_numbers() {
             let ends = [summary.interval.min, summary.interval.max];
-            fingerprints.extend(ends.map(|end| rank_of_number(end).into()));
+            fingerprints.extend(ends.map(|end| Fingerprint::from(rank_of_number(end))));
         }
         Some(summary)
     }

@@ -9,7 +9,7 @@ use super::intervals::{Interval, bit};
 use super::{Conjunct, Coordinates, Form, ProjectedValues, reach};
 use crate::ids::ValueId;
 use sardonyx_query::library::AtomicType;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 pub(super) const MAX_LISTED_VALUES: usize = 8;
 /// An evaluation that costs more rules nothing out.
@@ -20,12 +20,12 @@ pub(super) const EVALUATION_COST_LIMIT: u64 = 5_000;
 pub(crate) struct ValueSummary {
     pub(super) interval: Interval,
     /// The distinct values, or nothing if there are too many. Values of expired tuples may have been freed or reused.
-    pub(crate) listed: SmallVec<[ValueId; 4]>,
+    pub(crate) listed: SmallVec<ValueId, 4>,
 }
 
 impl ValueSummary {
     pub(crate) fn of(id: ValueId, value: &str, is_typed: bool) -> ValueSummary {
-        ValueSummary { interval: Interval::of_verbatim(value, is_typed), listed: smallvec![id] }
+        ValueSummary { interval: Interval::of_verbatim(value, is_typed), listed: SmallVec::from([id]) }
     }
 
     pub(crate) fn unknown() -> ValueSummary {
@@ -50,7 +50,7 @@ impl ValueSummary {
 
 /// The inputs of a condition for a set of pairs.
 pub(crate) struct InputSummaries<'s> {
-    pub(crate) summaries: SmallVec<[&'s ValueSummary; 4]>,
+    pub(crate) summaries: SmallVec<&'s ValueSummary, 4>,
     /// Returns a verbatim value, or `None` if it has been freed.
     pub(crate) verbatim: &'s dyn Fn(ValueId) -> Option<&'s str>,
     /// The number of pairs. A test must take fewer evaluations to be worthwhile.
@@ -146,8 +146,8 @@ impl<'s> InputSummaries<'s> {
     }
 
     /// Returns the combination number `choice` of the listed values at `positions`. The other inputs are empty.
-    pub(super) fn choose(&self, positions: &[usize], mut choice: usize) -> Option<SmallVec<[&'s str; 4]>> {
-        let mut values: SmallVec<[&str; 4]> = smallvec![""; self.summaries.len()];
+    pub(super) fn choose(&self, positions: &[usize], mut choice: usize) -> Option<SmallVec<&'s str, 4>> {
+        let mut values: SmallVec<&str, 4> = smallvec::from_elem("", self.summaries.len());
         for position in positions {
             let listed = &self.summaries[*position].listed;
             values[*position] = (self.verbatim)(listed[choice % listed.len()])?;

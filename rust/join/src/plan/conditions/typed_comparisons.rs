@@ -115,7 +115,7 @@ pub(super) struct TypedComparison {
     /// The slots of three variables: 0 for the value, 1 for the operand, and 2 for the constant.
     pub(super) slots: [u32; 3],
     /// Comparisons of those variables that are monotonic in the constant, and must all hold. `=` becomes `>=` and `<=`.
-    pub(super) probes: SmallVec<[ExprId; 2]>,
+    pub(super) probes: SmallVec<ExprId, 2>,
 }
 
 impl TypedComparison {

@@ -55,7 +55,7 @@ pub(crate) fn measure_text(measure: i64) -> String {
 
 /// The measures of a tuple or pair, sorted by dimension. If a variable binds several nodes, their measures are united.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Measures(pub(crate) SmallVec<[(Dimension, Measure); 8]>);
+pub(crate) struct Measures(pub(crate) SmallVec<(Dimension, Measure), 8>);
 
 impl Measures {
     /// Adds the measures for a range of gaps, after the measures of the blocks.
@@ -103,7 +103,7 @@ struct BoundTree<T> {
     points: KdTree<T, LEAF_SIZE>,
 }
 
-type Dimensions = SmallVec<[Dimension; 4]>;
+type Dimensions = SmallVec<Dimension, 4>;
 
 impl<T> Default for BoundIndex<T> {
     fn default() -> BoundIndex<T> {
@@ -111,9 +111,9 @@ impl<T> Default for BoundIndex<T> {
     }
 }
 
-fn point_of(window: i64, bounds: impl Iterator<Item = Bound>) -> (Dimensions, SmallVec<[i64; 8]>) {
+fn point_of(window: i64, bounds: impl Iterator<Item = Bound>) -> (Dimensions, SmallVec<i64, 8>) {
     // The bitwise complement reverses the order, so that a smaller coordinate is easier to satisfy on every axis.
-    let mut point = (Dimensions::new(), SmallVec::from_elem(!window, 1));
+    let mut point = (Dimensions::new(), smallvec::from_elem(!window, 1));
     point.extend(bounds.map(|bound| (bound.dimension, bound.min)));
     point
 }
@@ -262,7 +262,7 @@ impl<T: Copy> BoundIndex<T> {
         may_hold: &mut impl FnMut(Corners<'_>) -> bool,
         visit: &mut impl FnMut(T, i64) -> i64,
     ) -> u64 {
-        let (mut reach, mut visited) = (Reach { limits: SmallVec::from_elem(!gap, 1), sets: Vec::new() }, 0);
+        let (mut reach, mut visited) = (Reach { limits: smallvec::from_elem(!gap, 1), sets: Vec::new() }, 0);
         for tree in self.trees_for(measures) {
             if tree.apply(measures, &mut reach) {
                 visited += descend(&tree.points.root(), &mut reach, may_hold, visit);

@@ -22,7 +22,7 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Field {
     pub(crate) context: TestContext,
-    pub(crate) names: SmallVec<[u32; 2]>,
+    pub(crate) names: SmallVec<u32, 2>,
 }
 
 /// The constants of a conjunct, apart from its thresholds.
@@ -132,7 +132,7 @@ pub(crate) struct Conjunct {
     /// The bound of its threshold, if it has exactly one.
     pub(crate) bound: Option<i64>,
     /// The positions of its thresholds among the parameters of the path.
-    pub(crate) parameters: SmallVec<[usize; 1]>,
+    pub(crate) parameters: SmallVec<usize, 1>,
 }
 
 /// A path whose conjuncts have been taken out of its steps.
@@ -184,7 +184,7 @@ impl Conjunct {
             _ => None,
         };
         let constants = Constants::of(condition, &own.constants);
-        let mut names: SmallVec<[u32; 2]> = condition.names().collect();
+        let mut names: SmallVec<u32, 2> = condition.names().collect();
         names.sort_unstable();
         names.dedup();
         let parameters = slots_in_path.iter().filter_map(parameter_of).collect();

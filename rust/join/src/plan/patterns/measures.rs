@@ -121,7 +121,7 @@ pub(crate) fn admitted_points(first_axis: usize, measures: &[Measure]) -> PointS
 /// The limits are kept apart from the sets, because most searches have no sets and then compare only integers.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
-    pub(crate) limits: SmallVec<[i64; 8]>,
+    pub(crate) limits: SmallVec<i64, 8>,
     pub(crate) sets: Vec<(usize, NumberSet)>,
 }
 
@@ -130,14 +130,14 @@ impl Clone for Reach {
     #[inline]
     fn clone(&self) -> Reach {
         let sets = if self.sets.is_empty() { Vec::new() } else { self.sets.clone() };
-        Reach { limits: SmallVec::from_slice(&self.limits), sets }
+        Reach { limits: SmallVec::from(&self.limits[..]), sets }
     }
 }
 
 impl Reach {
     #[inline]
     pub(crate) fn everything(width: usize) -> Reach {
-        Reach { limits: SmallVec::from_elem(i64::MAX, width), sets: Vec::new() }
+        Reach { limits: smallvec::from_elem(i64::MAX, width), sets: Vec::new() }
     }
 
     /// Applies `measures` to consecutive axes that have had no measures so far.

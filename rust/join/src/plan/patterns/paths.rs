@@ -135,7 +135,7 @@ impl CompiledPath {
 }
 
 /// One bound for each threshold of a path.
-pub(crate) type PathBounds = SmallVec<[i64; 2]>;
+pub(crate) type PathBounds = SmallVec<i64, 2>;
 
 /// Pairs of prefix and URI.
 type NamespaceBindings = Vec<(Box<str>, Box<str>)>;

@@ -23,7 +23,7 @@ pub(crate) enum Walk {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameSteps {
     is_absolute: bool,
-    steps: SmallVec<[(NodeKind, Symbol); 2]>,
+    steps: SmallVec<(NodeKind, Symbol), 2>,
 }
 
 impl Walk {
@@ -43,7 +43,7 @@ impl Walk {
         let is_absolute = matches!(start, PathStart::Root);
         let is_self_step =
             |step: &Step| (step.axis, step.test, step.predicates) == (Axis::SelfAxis, NodeTest::Node, NONE);
-        let steps: SmallVec<[Step; 4]> = path.steps(first).filter(|step| !is_self_step(step)).collect();
+        let steps: SmallVec<Step, 4> = path.steps(first).filter(|step| !is_self_step(step)).collect();
         let named = |step: &Step| match (step.axis, step.test, step.predicates) {
             (Axis::Child, NodeTest::Name(symbol), NONE) => Some((NodeKind::Element, symbol)),
             (Axis::Attribute, NodeTest::Name(symbol), NONE) => Some((NodeKind::Attribute, symbol)),

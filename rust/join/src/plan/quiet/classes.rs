@@ -71,7 +71,7 @@ impl ClassKey {
             QueryKey { window: 0, min_gap: 0, named_min_gap: 0, condition: None, total: None, ..key.clone() };
         query.bounds.iter_mut().for_each(|bound| bound.min = 0);
         query.after.iter_mut().for_each(|step| (step.query, step.number) = (0, 0));
-        let mut pattern_nodes = [left, right].map(|side| IdList::from_slice(&side.nodes));
+        let mut pattern_nodes = [left, right].map(|side| IdList::from(&side.nodes[..]));
         pattern_nodes.iter_mut().for_each(|nodes| nodes.sort_unstable());
         let (levels, having_form) = (levels_of(key), key.having().map(|having| having.form.clone()));
         ClassKey {
@@ -142,8 +142,8 @@ impl QuietClass {
 
 pub(super) fn member_point(population: &Population, member: &Subscription, first_coordinate: i64) -> Point {
     // A bucket gives the version `u64::MAX` to the subscriptions that run elsewhere.
-    let mut point = Point::from_slice(&[first_coordinate, i64::try_from(member.since).unwrap_or(i64::MAX)]);
-    point.extend_from_slice(population.queries[member.last_step()].quiet_coordinates());
+    let mut point = Point::from([first_coordinate, i64::try_from(member.since).unwrap_or(i64::MAX)]);
+    point.extend_from_slice_copy(population.queries[member.last_step()].quiet_coordinates());
     point
 }
 

@@ -8,7 +8,7 @@ use crate::collections::kd_subsets::enclose;
 use crate::collections::point_sets::PointSet;
 use crate::plan::population::Population;
 use crate::plan::query::Query;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::ops::RangeInclusive;
 
 /// The members of a group that have one query, and were registered in some versions.
@@ -33,7 +33,7 @@ impl<'p> QueryMembers<'p> {
 /// Returns the members in the bounding box of some queries, or `None` if there obviously are none.
 pub(crate) fn enclosing_audience(tree: &QuietTree, queries: &[QueryMembers<'_>]) -> Option<Audience> {
     let width = queries.first()?.coordinates.len();
-    let mut corners: SmallVec<[i64; 16]> = smallvec![0; 2 * width];
+    let mut corners: SmallVec<i64, 16> = smallvec::from_elem(0, 2 * width);
     enclose(&mut corners, queries.iter().map(|query| (query.coordinates, query.coordinates)));
     let ranges = (0..width).map(|at| PointSet::range(axes::MIN_GAP + at, corners[at]..=corners[width + at]));
     let points = PointSet::intersection(ranges.map(|range| range.simplified(tree.corners())));
@@ -42,7 +42,7 @@ pub(crate) fn enclosing_audience(tree: &QuietTree, queries: &[QueryMembers<'_>])
 }
 
 /// Returns audiences that together have exactly the members of `queries`.
-pub(crate) fn merge_audiences(tree: &QuietTree, queries: &mut [QueryMembers<'_>]) -> SmallVec<[Audience; 1]> {
+pub(crate) fn merge_audiences(tree: &QuietTree, queries: &mut [QueryMembers<'_>]) -> SmallVec<Audience, 1> {
     if queries.len() > 1 {
         queries.sort_unstable();
         let mut counted = None;
@@ -62,7 +62,7 @@ pub(crate) fn merge_audiences(tree: &QuietTree, queries: &mut [QueryMembers<'_>]
     audiences
 }
 
-fn add_audiences(tree: &QuietTree, queries: &mut [QueryMembers<'_>], turn: usize, found: &mut SmallVec<[Audience; 1]>) {
+fn add_audiences(tree: &QuietTree, queries: &mut [QueryMembers<'_>], turn: usize, found: &mut SmallVec<Audience, 1>) {
     let Some(audience) = enclosing_audience(tree, queries) else { return };
     let count: usize = queries.iter().filter_map(|query| query.count).sum();
     if queries.len() == 1 || audience.members(tree, &mut 0).count() == count {

@@ -143,7 +143,7 @@ impl Population {
             self.check_cycle(&id, stream, &reads)?;
         }
         let mut equalities = IdList::new();
-        let mut note_edges = |references: &PartReferences| equalities = IdList::from_slice(&references.edges);
+        let mut note_edges = |references: &PartReferences| equalities = IdList::from(&references.edges[..]);
         let (steps, layout) =
             self.compile_steps(&parsed, stream.as_ref(), &namespaces, layout, step_placing, &mut note_edges)?;
         self.remove(&id);
@@ -180,7 +180,7 @@ impl Population {
             query,
             namespaces,
             stream,
-            steps: IdList::from_slice(&steps),
+            steps: IdList::from(&steps[..]),
             states_strict_order,
             layout,
             key_positions,

@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LateReader {
     /// The operands for the keys that a tuple determines. If there are none, a late tuple affects all keys.
-    pub(crate) keys: SmallVec<[OperandId; 2]>,
+    pub(crate) keys: SmallVec<OperandId, 2>,
     /// The stream set of the last step.
     pub(crate) set: StreamSetId,
     /// The steps of a chain may have different stream sets.
@@ -39,7 +39,7 @@ pub(crate) struct LateReading {
     pub(crate) bounds: Box<[Bound]>,
     pub(crate) reader: LateReader,
     /// For each key of the reader, its position among the keys of a result.
-    pub(crate) positions: SmallVec<[usize; 2]>,
+    pub(crate) positions: SmallVec<usize, 2>,
     /// Whether the block is the reply of an absence. Late replies count, so no new record is made of them.
     pub(crate) is_reply: bool,
     /// Whether the keys are the values that the absence compares, rather than the keys of its quiet period.

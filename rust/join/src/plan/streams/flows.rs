@@ -112,8 +112,8 @@ impl Population {
 pub(crate) fn streams_of(
     population: &Population,
     sources: impl IntoIterator<Item = SourceId>,
-) -> SmallVec<[StreamSelector; 2]> {
-    let (mut open, mut found) = (SmallVec::<[SourceId; 4]>::from_iter(sources), SmallVec::new());
+) -> SmallVec<StreamSelector, 2> {
+    let (mut open, mut found) = (SmallVec::<SourceId, 4>::from_iter(sources), SmallVec::new());
     while let Some(source) = open.pop() {
         match population.parts().sources.get(source).map(|source| &source.kind) {
             Some(SourceKind::Pattern { stream, .. }) => found.push(stream.clone()),

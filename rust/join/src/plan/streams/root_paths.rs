@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A hash of the text of a root path. Saved states and Spark's checkpoints store these hashes.
 pub(crate) type RootPath = u64;
-pub(crate) type RootPathList = SmallVec<[RootPath; 2]>;
+pub(crate) type RootPathList = SmallVec<RootPath, 2>;
 
 /// Set in the name of a root path's filter, to tell it from those of pattern nodes and variants.
 const FILTER_BIT: u32 = 1 << 29;

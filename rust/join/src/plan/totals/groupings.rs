@@ -27,7 +27,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct GroupingKey {
     pub(crate) source: SourceId,
-    pub(crate) keys: SmallVec<[OperandId; 2]>,
+    pub(crate) keys: SmallVec<OperandId, 2>,
     /// The aggregate of a rising total. For a general `HAVING`, this is [`Aggregate::Count`] for the first column.
     pub(crate) aggregate: Aggregate,
     value: Option<OperandId>,
@@ -41,7 +41,7 @@ impl GroupingKey {
             TotalTest::Rising { aggregate, value, .. } => (*aggregate, *value, None),
             TotalTest::General(having) => (Aggregate::Count, None, Some(having.columns.clone())),
         };
-        GroupingKey { source, keys: SmallVec::from_slice(&total.keys), aggregate, value, columns }
+        GroupingKey { source, keys: SmallVec::from(&total.keys[..]), aggregate, value, columns }
     }
 
     fn further_columns(&self) -> &[(Aggregate, OperandId)] {
@@ -122,7 +122,7 @@ impl Grouping {
 }
 
 pub(crate) fn block_bounds(population: &Population, query: &Query) -> BlockBounds {
-    let mut bounds: SmallVec<[i64; 8]> = SmallVec::new();
+    let mut bounds: SmallVec<i64, 8> = SmallVec::new();
     for bound in &query.key.bounds {
         if let Some(number) = population.parts().operands[bound.dimension.operand].reading.measure_number() {
             bounds.resize(bounds.len().max(number as usize + 1), OMITTED);

@@ -58,7 +58,7 @@ struct HavingForest {
 }
 
 /// The value of each comparison of a form, before and after a change. `None` makes a comparison false.
-pub(crate) type AggregateChange = [SmallVec<[Option<Level>; 2]>; 2];
+pub(crate) type AggregateChange = [SmallVec<Option<Level>, 2>; 2];
 
 impl HavingForest {
     fn new(mut entries: Vec<HavingEntry>) -> HavingForest {

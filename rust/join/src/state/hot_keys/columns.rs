@@ -117,8 +117,9 @@ impl IndexNode<'_> {
         mut evaluate: impl FnMut(&TupleSummary) -> Option<(ProjectionSummary, Fingerprints)>,
     ) -> Option<ProjectionSummary> {
         let ColumnTable { by_projection, counted } = &mut *self.columns.table();
-        for position in by_projection.get(key).map_or(0, Column::len)..self.positions().end {
-            let (summary, fingerprints) = evaluate(&self.leaves[position])?;
+        let known_count = by_projection.get(key).map_or(0, Column::len);
+        for (position, leaf) in self.leaves.iter().enumerate().take(self.positions().end).skip(known_count) {
+            let (summary, fingerprints) = evaluate(leaf)?;
             let bytes = 2 * size_of::<ProjectionSummary>()
                 + summary.text_bytes()
                 + FINGERPRINT_BYTES * fingerprints.len()

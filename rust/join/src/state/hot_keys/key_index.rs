@@ -204,8 +204,7 @@ impl KeyIndex {
         limit: usize,
         mut test: impl FnMut(IndexNode<'_>) -> bool,
     ) -> (Vec<TupleId>, Option<usize>) {
-        let (mut found, mut open) =
-            (Vec::new(), SmallVec::<[(usize, usize); 32]>::from_elem((self.levels.len() - 1, 0), 1));
+        let (mut found, mut open) = (Vec::new(), SmallVec::<(usize, usize), 32>::from([(self.levels.len() - 1, 0)]));
         while let Some((level, position)) = open.pop() {
             if !self.node(level, position).is_some_and(|node| node.positions().start < end && test(node)) {
                 continue;

@@ -42,7 +42,7 @@ pub(crate) const HOT_KEY_BYTES: usize = size_of::<HotKey>() + 16;
 #[derive(Debug)]
 pub(crate) struct HotKey {
     /// The postings by operand and tuple class, or `None` if there are too many combinations.
-    pub(crate) groups: Option<SmallVec<[PostingGroup; 2]>>,
+    pub(crate) groups: Option<SmallVec<PostingGroup, 2>>,
     /// Without `groups`, all postings in the order of their operands. Many sources then share the list, and a new tuple
     /// usually pairs with few of them.
     by_operand: BTreeSet<(OperandId, TupleId)>,
@@ -98,14 +98,14 @@ impl HotKey {
 
     /// Returns the edges that can hold with the tuples of this list, or `None` if there may be many. `partners` has the edges
     /// of the new tuple's operand, by their other end.
-    pub(crate) fn edges(&self, partners: &HashMap<OperandId, EdgeId, FixedState>) -> Option<SmallVec<[EdgeId; 2]>> {
+    pub(crate) fn edges(&self, partners: &HashMap<OperandId, EdgeId, FixedState>) -> Option<SmallVec<EdgeId, 2>> {
         let Some(groups) = &self.groups else {
-            let mut edges: SmallVec<_> =
+            let mut edges: SmallVec<_, _> =
                 (partners.len() <= MAX_GROUPS).then(|| partners.values().copied().collect())?;
             edges.sort_unstable();
             return Some(edges);
         };
-        let mut edges: SmallVec<[EdgeId; 2]> =
+        let mut edges: SmallVec<EdgeId, 2> =
             groups.iter().filter_map(|group| partners.get(&group.operand).copied()).collect();
         edges.sort_unstable();
         edges.dedup();
@@ -113,12 +113,9 @@ impl HotKey {
     }
 
     /// Like [`Self::edges`], but returns the operands at the other end.
-    pub(crate) fn operands(
-        &self,
-        partners: &HashMap<OperandId, EdgeId, FixedState>,
-    ) -> Option<SmallVec<[OperandId; 2]>> {
+    pub(crate) fn operands(&self, partners: &HashMap<OperandId, EdgeId, FixedState>) -> Option<SmallVec<OperandId, 2>> {
         let all = self.groups.as_ref()?.iter().map(|group| group.operand);
-        let mut operands: SmallVec<[OperandId; 2]> = all.filter(|operand| partners.contains_key(operand)).collect();
+        let mut operands: SmallVec<OperandId, 2> = all.filter(|operand| partners.contains_key(operand)).collect();
         operands.sort_unstable();
         operands.dedup();
         Some(operands)

@@ -22,11 +22,11 @@ pub(crate) struct TupleSummary {
     pub(crate) min_since: u64,
     pub(crate) max_version: u64,
     /// For each threshold and test, a measure that admits the bounds of all these tuples, sorted by operand.
-    pub(crate) measures: SmallVec<[(OperandId, Measure); 1]>,
+    pub(crate) measures: SmallVec<(OperandId, Measure), 1>,
     /// The first and last timestamp at which a tuple of the other side can matter to these tuples.
     pub(crate) relevant_times: (i64, i64),
     /// The verbatim values, which conditions may read, sorted by operand.
-    pub(super) values: SmallVec<[(OperandId, ValueSummary); 1]>,
+    pub(super) values: SmallVec<(OperandId, ValueSummary), 1>,
     /// Whether a tuple has more than [`MAX_CELLS`] values, and so may satisfy any condition.
     pub(super) has_unsummarised: bool,
     /// For watches of `NEXT` in a group: up to this timestamp, a right tuple may replace a partner.

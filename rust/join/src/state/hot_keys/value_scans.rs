@@ -55,7 +55,7 @@ impl SummaryPair<'_> {
         admits_unknown: bool,
     ) -> (bool, u64) {
         let ValueScans { fruitless_nodes, by_test } = &mut *self.new.scans.borrow_mut();
-        let key = || (address(form), terms.map(address), Coordinates::from_slice(bounds), admits_unknown);
+        let key = || (address(form), terms.map(address), Coordinates::from(bounds), admits_unknown);
         if !by_test.is_empty()
             && let Some(Scan::Finished(found)) = by_test.get(&key())
             && found.range(self.stored.positions()).next().is_none()

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The aggregates of a result. `avg`, `min` and `max` have no value in a window without numbers.
-pub(crate) type AggregateValues = SmallVec<[Option<Decimal>; 1]>;
+pub(crate) type AggregateValues = SmallVec<Option<Decimal>, 1>;
 
 /// The state of one key at the moment when a `HAVING` condition became true. Subscriptions with the same result share
 /// it.

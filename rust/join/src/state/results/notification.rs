@@ -51,7 +51,7 @@ pub struct Notification {
 #[derive(Clone, Debug)]
 pub struct NotificationContent {
     /// The ids of the documents: one for each matched block or, for a total, those that caused the crossing.
-    pub documents: SmallVec<[Arc<str>; 2]>,
+    pub documents: SmallVec<Arc<str>, 2>,
     /// The output nodes, by their numbers in their documents.
     pub nodes: OutputNodes,
     /// The XML, if results are enabled.
@@ -94,8 +94,8 @@ fn notification_key(subscription: &Subscription, query: &QueryKey, result: &Quer
 
 pub fn hexadecimal(id: &[u8; 16]) -> ArrayString<32> {
     let mut digits = [0; 32];
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(id) {
-        pair.copy_from_slice(&[byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
+    for (pair, byte) in digits.as_chunks_mut::<2>().0.iter_mut().zip(id) {
+        *pair = [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]);
     }
     ArrayString::from_byte_string(&digits).expect("ASCII digits")
 }

@@ -47,7 +47,7 @@ pub(crate) struct QueryResult {
     /// The deadline of an absence or a total.
     pub(crate) due: Option<i64>,
     /// One document for each block that has matched.
-    pub(crate) documents: SmallVec<[ResultDocument; 2]>,
+    pub(crate) documents: SmallVec<ResultDocument, 2>,
     pub(crate) nodes: OutputNodes,
     /// Set for a total, which has no `documents` and `nodes`.
     pub(crate) crossing: Option<Arc<Crossing>>,
@@ -124,7 +124,7 @@ impl QueryResult {
 }
 
 /// The document node for each output of a query.
-pub type OutputNodes = SmallVec<[NodeId; 2]>;
+pub type OutputNodes = SmallVec<NodeId, 2>;
 
 /// Why a notification may be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

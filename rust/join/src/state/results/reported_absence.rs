@@ -23,7 +23,7 @@ pub(crate) struct ReportedAbsence {
     pub(crate) request_time: i64,
     pub(crate) due: i64,
     /// A hash of each key value, in the order of the query's edges.
-    pub(crate) key: SmallVec<[u64; 2]>,
+    pub(crate) key: SmallVec<u64, 2>,
 }
 
 impl ReportedAbsence {
@@ -40,7 +40,7 @@ impl ReportedAbsence {
 pub(crate) struct AbsenceCodec {
     /// For each absence query, the first 64 bits of its stable name, and the positions of its edges in the order of
     /// their names.
-    names: HashMap<QueryId, (u64, SmallVec<[usize; 2]>), FixedState>,
+    names: HashMap<QueryId, (u64, SmallVec<usize, 2>), FixedState>,
     queries: HashMap<u64, QueryId, FixedState>,
 }
 
@@ -50,7 +50,7 @@ impl AbsenceCodec {
         let mut codec = AbsenceCodec { names: HashMap::default(), queries: HashMap::default() };
         for (id, query) in population.queries().iter().filter(|(_, query)| query.key.kind == OperatorKind::Absence) {
             let name = u64::from_le_bytes(names.query(id).as_chunks().0[0]);
-            let mut positions: SmallVec<[usize; 2]> = (0..query.key.edges.len()).collect();
+            let mut positions: SmallVec<usize, 2> = (0..query.key.edges.len()).collect();
             positions.sort_by_cached_key(|position| names.edge(query.key.edges[*position]));
             codec.names.insert(id, (name, positions));
             codec.queries.insert(name, id);
@@ -77,7 +77,7 @@ impl AbsenceCodec {
         let (request_time, due, hashes) = (reader.read_i64()?, reader.read_i64()?, reader.list(Reader::read_u64)?);
         Ok(self.queries.get(&name).map(|query| {
             let positions = &self.names[query].1;
-            let mut key = SmallVec::from_elem(0, positions.len());
+            let mut key = smallvec::from_elem(0, positions.len());
             positions.iter().zip(hashes).for_each(|(position, hash)| key[*position] = hash);
             ReportedAbsence { query: *query, versions, request_time, due, key }
         }))

@@ -32,7 +32,7 @@ impl State {
         source: SourceId,
         version: u64,
         time: i64,
-        parts: SmallVec<[BlockRoot; 1]>,
+        parts: SmallVec<BlockRoot, 1>,
         bindings: Vec<Binding>,
         mut cells: Vec<TupleCell>,
     ) -> Tuple {
@@ -105,7 +105,7 @@ impl State {
             since: 0,
             time: arrived.time,
             serial: self.last_serial,
-            roots: SmallVec::from_buf([part]),
+            roots: SmallVec::from([part]),
             bindings: bindings.into(),
             cells: cells.into(),
         }
@@ -115,7 +115,7 @@ impl State {
     pub(crate) fn partial_match_tuple(
         &mut self,
         source: SourceId,
-        parts: SmallVec<[BlockRoot; 1]>,
+        parts: SmallVec<BlockRoot, 1>,
         version: u64,
         time: i64,
         bindings: Vec<Binding>,

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 /// One bit for each step.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StepSet(SmallVec<[u64; 2]>);
+pub(crate) struct StepSet(SmallVec<u64, 2>);
 
 impl StepSet {
     #[inline]
@@ -29,7 +29,7 @@ impl StepSet {
 
     /// Adds the steps that a measure lists, and returns the steps that were missing.
     pub(crate) fn insert_new(&mut self, steps: &Measure) -> Measure {
-        let mut new = StepSet(SmallVec::from_elem(0, steps.limit().max(0) as usize / WORD_BITS + 1));
+        let mut new = StepSet(smallvec::from_elem(0, steps.limit().max(0) as usize / WORD_BITS + 1));
         steps.add_to(&mut new.0);
         new.0.iter_mut().zip(&self.0).for_each(|(word, known)| *word &= !known);
         self.insert_all(&new);

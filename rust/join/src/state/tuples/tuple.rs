@@ -90,7 +90,7 @@ pub(crate) struct Tuple {
     /// Numbers the tuples in the order of creation. Unlike an id, a serial is never reused.
     pub(crate) serial: u64,
     /// One root for a witness. A partial match has one for each of its blocks, from left to right.
-    pub(crate) roots: SmallVec<[BlockRoot; 1]>,
+    pub(crate) roots: SmallVec<BlockRoot, 1>,
     /// The root comes first. The bindings of one pattern node are adjacent, and sorted by parent.
     pub(crate) bindings: Box<[Binding]>,
     /// Sorted by operand, then by value.

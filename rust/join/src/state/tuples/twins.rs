@@ -61,7 +61,7 @@ impl State {
         let parts = population.parts();
         let is_crowded = self.documents[partner.roots[0].document].tuple_count as usize >= CROWDED_TUPLES;
         let nodes = parts.sources.get(source).filter(|_| is_crowded).map(|source| &source.pattern_nodes);
-        let left_operands: Option<SmallVec<[OperandId; 8]>> =
+        let left_operands: Option<SmallVec<OperandId, 8>> =
             nodes.filter(|nodes| nodes.len() <= MAX_PATTERN_NODES).map(|nodes| {
                 let all = nodes.iter().flat_map(|id| &parts.pattern_nodes[*id].operands);
                 all.copied().filter(|id| parts.operands[*id].is_joined()).collect()
@@ -70,7 +70,7 @@ impl State {
             Some(operands) => self.postings_under(value, operands.iter()),
             None => self.values.postings(value).into(),
         };
-        let lists: SmallVec<[_; 2]> = cells().map(|cell| postings(cell.value)).collect();
+        let lists: SmallVec<_, 2> = cells().map(|cell| postings(cell.value)).collect();
         let posted: usize = lists.iter().map(|list| list.len()).sum();
         if let Some(siblings) = self.siblings.get(&partner.roots[0].document).filter(|siblings| siblings.len() < posted)
         {

@@ -37,9 +37,9 @@ pub(crate) struct Posting {
 #[derive(Debug)]
 struct ValueEntry {
     hash: u64,
-    key: SmallVec<[u8; 24]>,
+    key: SmallVec<u8, 24>,
     ref_count: u32,
-    postings: SmallVec<[Posting; 2]>,
+    postings: SmallVec<Posting, 2>,
 }
 
 /// The interned values. Every cell of a tuple holds a reference, and a value is freed with its last reference. Posting
@@ -62,19 +62,19 @@ pub(crate) fn stored_length(value: &str) -> usize {
 
 /// Returns the stored form of a value, its *key*: the byte 0 and the text, or the byte 1 and the hash. Verbatim values
 /// are never hashed.
-pub(crate) fn value_key(value: &str) -> SmallVec<[u8; 24]> {
+pub(crate) fn value_key(value: &str) -> SmallVec<u8, 24> {
     let mut inline = [0; 24];
     if let Some(text) = inline.get_mut(1..=value.len()) {
         text.copy_from_slice(value.as_bytes());
-        return SmallVec::from_buf_and_len(inline, 1 + value.len());
+        return SmallVec::inline_with_length(inline, 1 + value.len());
     }
     let mut key = SmallVec::new();
     if stored_length(value) == value.len() {
         key.push(0);
-        key.extend_from_slice(value.as_bytes());
+        key.extend_from_slice_copy(value.as_bytes());
     } else {
         key.push(1);
-        key.extend_from_slice(&Blake2b::<U32>::digest(value.as_bytes()));
+        key.extend_from_slice_copy(&Blake2b::<U32>::digest(value.as_bytes()));
     }
     key
 }
@@ -158,7 +158,7 @@ impl Values {
             return *id;
         }
         let set = if let [SET_TAG, digest @ ..] = key { self.sets.get(digest) } else { None };
-        let key = SmallVec::<[u8; 24]>::from_slice(key);
+        let key = SmallVec::<u8, 24>::from(key);
         self.bytes += ENTRY_BYTES + if key.spilled() { key.len() } else { 0 };
         let id = entries.insert(ValueEntry { hash, key, ref_count: 1, postings: SmallVec::new() });
         self.table.insert_unique(hash, id, |id| entries[*id].hash);

@@ -38,7 +38,7 @@ const MAX_COMBINATIONS: usize = 256;
 const ALL_KEYS: u64 = 0;
 
 /// A hash of the value of each of a subscription's keys. Saved states hold them.
-pub(crate) type KeyDigests = SmallVec<[u64; 2]>;
+pub(crate) type KeyDigests = SmallVec<u64, 2>;
 
 /// The stream set of a [`LateReader`], and a hash that identifies the reader in every population.
 type ReaderName = (StreamSetId, u64);

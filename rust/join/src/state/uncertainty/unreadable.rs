@@ -56,7 +56,7 @@ struct LastWarning {
 #[derive(Debug, Default)]
 pub(crate) struct UnreadableValues {
     /// The conversions of all conditions, by the operand of a block that they read.
-    conversions: HashMap<OperandId, SmallVec<[Conversion; 1]>, FixedState>,
+    conversions: HashMap<OperandId, SmallVec<Conversion, 1>, FixedState>,
     /// The population version that `conversions` was built from.
     version: Option<u64>,
     checked_count: usize,
@@ -64,7 +64,7 @@ pub(crate) struct UnreadableValues {
     synced_at: usize,
     warned: HashMap<OperandConversion, LastWarning, FixedState>,
     /// The notations of the dates and times that each [`Conversion::Compared`] has had.
-    notations: HashMap<[OperandId; 2], SmallVec<[Notation; 5]>, FixedState>,
+    notations: HashMap<[OperandId; 2], SmallVec<Notation, 5>, FixedState>,
     /// The ids of the subscriptions with a pending warning.
     pub(crate) unreported: Vec<Arc<str>>,
 }
@@ -103,7 +103,7 @@ fn is_unreadable(conversion: Conversion, text: &str) -> bool {
 }
 
 /// Adds a notation to the `seen` ones, and returns whether it is comparable with all of them.
-fn add_comparable(seen: &mut SmallVec<[Notation; 5]>, notation: Notation) -> bool {
+fn add_comparable(seen: &mut SmallVec<Notation, 5>, notation: Notation) -> bool {
     if !seen.contains(&notation) {
         seen.push(notation);
     }

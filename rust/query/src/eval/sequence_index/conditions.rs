@@ -6,7 +6,7 @@ use crate::eval::value::{Items, LONG, Long};
 use crate::eval::{Context, Evaluation};
 use crate::ir::cells::{Binder, CompareOp, Expr, ExprId, Function, NONE};
 use crate::library::Outcome;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// Larger expressions are taken to have any variable.
 const MOST_CELLS: usize = 256;
@@ -23,7 +23,7 @@ struct Requirement {
     wanted: bool,
 }
 
-type Requirements = SmallVec<[Requirement; 8]>;
+type Requirements = SmallVec<Requirement, 8>;
 
 /// The loop whose candidates are sought. See [`Evaluation::candidates`].
 struct Search<'s, 'd> {
@@ -37,7 +37,7 @@ impl<'d> Evaluation<'_, 'd> {
     /// The `let`s that an expression reads, in their order. Returns `None` unless every other variable that the expression
     /// or these `let`s read passes the test of its slot. The next charge pays for the search.
     fn lets_of(&mut self, expr: ExprId, lets: &[Let], is_allowed: impl Fn(u32) -> bool) -> Option<Lets> {
-        let (mut open, mut read) = (SmallVec::<[u32; 16]>::from_slice(&[expr]), SmallVec::<[usize; 4]>::new());
+        let (mut open, mut read) = (SmallVec::<u32, 16>::from([expr]), SmallVec::<usize, 4>::new());
         for _ in 0..MOST_CELLS {
             let Some(id) = open.pop() else { return Some(read.into_iter().map(|at| lets[at]).collect()) };
             self.evaluator.meter.cost = self.evaluator.meter.cost.saturating_add(1);
@@ -125,7 +125,7 @@ impl<'d> Evaluation<'_, 'd> {
         lets: &[Let],
         context: Context,
     ) -> Outcome<Places> {
-        self.search_all(&Search { items, lets, is_due: false, context }, smallvec![guard], 0)
+        self.search_all(&Search { items, lets, is_due: false, context }, SmallVec::from([guard]), 0)
     }
 
     /// The places of the items for which the body of a loop has to be evaluated.
@@ -165,8 +165,8 @@ impl<'d> Evaluation<'_, 'd> {
     fn search_all(&mut self, search: &Search<'_, 'd>, mut open: Requirements, depth: usize) -> Outcome<Places> {
         let (Long { whole, mut range }, context, query) = (search.items.clone(), search.context, self.query);
         let (first, count, mut is_exact) = (range.start, range.len(), !open.is_empty());
-        let mut equalities = SmallVec::<[(Comparison, Requirement); 2]>::new();
-        let mut alternatives = SmallVec::<[[Requirement; 2]; 1]>::new();
+        let mut equalities = SmallVec::<(Comparison, Requirement), 2>::new();
+        let mut alternatives = SmallVec::<[Requirement; 2], 1>::new();
         while let Some(required @ Requirement { condition, subject, wanted }) = open.pop() {
             self.charge(1)?;
             let part = |condition| Requirement { condition, ..required };
@@ -241,7 +241,7 @@ impl<'d> Evaluation<'_, 'd> {
     ) -> Outcome<Option<Vec<u32>>> {
         let (mut merged, range) = (Vec::new(), &search.items.range);
         for required in pair {
-            let places = self.search_all(search, smallvec![required], depth)?;
+            let places = self.search_all(search, SmallVec::from([required]), depth)?;
             let Some(places) = places.at_most(MOST_MERGED.min(range.len() / MERGED)) else { return Ok(None) };
             merged.extend(places.map(|place| (range.start + place) as u32));
         }

@@ -40,7 +40,8 @@ impl<'a> Call<'a, '_, '_> {
     pub(super) fn insert_before(&mut self) -> Outcome<Sequence<'a>> {
         let position = self.needed_integer(1)?;
         let (mut items, inserted) = (self.moved(0)?, self.moved(2)?);
-        items.insert_many(position.clamp(1, items.len() as i64 + 1) as usize - 1, inserted);
+        let at = position.clamp(1, items.len() as i64 + 1) as usize - 1;
+        items.splice(at..at, inserted);
         Ok(items)
     }
 

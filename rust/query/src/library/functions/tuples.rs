@@ -20,7 +20,7 @@ impl<'a> Call<'a, '_, '_> {
             self.meter().charge(KEEPING * items.len() as u64)?;
             for item in items {
                 if index == tuples.len() {
-                    tuples.push(KeyedTuple { keys: smallvec::smallvec![None; key_count], payload: index });
+                    tuples.push(KeyedTuple { keys: smallvec::from_elem(None, key_count), payload: index });
                 }
                 match (item, &mut tuples[index].keys[number]) {
                     (Item::Atomic(value), key @ None) => *key = Some(value),

@@ -1,7 +1,7 @@
 //! Case variants: the characters that fold to the same one.
 
 use crate::library::text::fold_char;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::sync::LazyLock;
 
 /// No character from this one on has a case.
@@ -16,9 +16,9 @@ static UNFOLDED: LazyLock<Vec<(char, char)>> = LazyLock::new(|| {
 });
 
 /// All characters that fold as this one does, the folded one first.
-pub(super) fn variants(letter: char) -> SmallVec<[char; 4]> {
+pub(super) fn variants(letter: char) -> SmallVec<char, 4> {
     let folded = fold_char(letter);
-    let mut found = smallvec![folded];
+    let mut found = SmallVec::from([folded]);
     match folded {
         'i' => found.extend(['I', '\u{131}']),
         'k' => found.extend(['K', '\u{212a}']),

@@ -84,7 +84,7 @@ pub(super) struct Scan<'s> {
     prefilter: &'s Prefilter,
     text: &'s str,
     /// For each needle, where it was last found and from where it was searched for; `usize::MAX` if it was not found.
-    found: SmallVec<[Option<(usize, usize)>; 2]>,
+    found: SmallVec<Option<(usize, usize)>, 2>,
 }
 
 impl Prefilter {
@@ -118,7 +118,7 @@ impl Prefilter {
                 return Ok(None);
             }
         }
-        Ok(Some(Scan { prefilter: self, text, found: SmallVec::from_elem(None, self.needles.len()) }))
+        Ok(Some(Scan { prefilter: self, text, found: smallvec::from_elem(None, self.needles.len()) }))
     }
 }
 

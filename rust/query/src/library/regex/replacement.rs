@@ -4,7 +4,7 @@ use super::search::UNSET;
 use super::syntax::Flags;
 use crate::library::failure::quoted;
 use crate::library::{Failure, Outcome};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 enum Piece<'r> {
     Literal(&'r str),
@@ -12,13 +12,13 @@ enum Piece<'r> {
     Group(usize),
 }
 
-pub(super) struct Replacement<'r>(SmallVec<[Piece<'r>; 4]>);
+pub(super) struct Replacement<'r>(SmallVec<Piece<'r>, 4>);
 
 impl<'r> Replacement<'r> {
     /// The replacement for a pattern of so many groups.
     pub fn parse(replacement: &'r str, groups: u32, flags: &str) -> Outcome<Replacement<'r>> {
         if Flags::parse(flags)?.literal {
-            return Ok(Replacement(smallvec![Piece::Literal(replacement)]));
+            return Ok(Replacement(SmallVec::from([Piece::Literal(replacement)])));
         }
         let (mut pieces, mut rest) = (SmallVec::new(), replacement);
         while !rest.is_empty() {

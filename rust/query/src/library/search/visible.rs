@@ -160,7 +160,7 @@ enum Piece<'t> {
 struct Content<'t> {
     pieces: Vec<Piece<'t>>,
     /// The elements that have not ended yet, each with the place of its start.
-    open: SmallVec<[(usize, Element); 8]>,
+    open: SmallVec<(usize, Element), 8>,
 }
 
 impl<'t> Content<'t> {
@@ -193,7 +193,7 @@ impl<'t> Content<'t> {
 
     /// Adds the nodes of a subtree or of a partial copy, which are in document order.
     fn copy_nodes(&mut self, document: &'t Document, nodes: impl Iterator<Item = NodeId>) {
-        let mut lasts = SmallVec::<[NodeId; 8]>::new();
+        let mut lasts = SmallVec::<NodeId, 8>::new();
         for at in nodes {
             while lasts.last().is_some_and(|last| *last < at) {
                 lasts.pop();
@@ -217,7 +217,7 @@ impl<'t> Content<'t> {
 
     /// Appends what a reader sees of it.
     fn push(&self, is_in_markup: bool, seen: &mut String) {
-        let mut open = SmallVec::<[Open; 8]>::new();
+        let mut open = SmallVec::<Open, 8>::new();
         for piece in &self.pieces {
             match (piece, open.last()) {
                 (Piece::Start(element), None) => open.push(Open::new(*element, Layout::Inline, is_in_markup)),

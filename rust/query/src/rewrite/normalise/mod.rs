@@ -158,7 +158,7 @@ enum Role {
     Predicate,
 }
 
-type Ids = SmallVec<[ExprId; 4]>;
+type Ids = SmallVec<ExprId, 4>;
 
 struct Normaliser<'n> {
     builder: &'n mut QueryBuilder,
@@ -253,7 +253,7 @@ impl Normaliser<'_> {
                 Expr::Filter(primary, predicates)
             }
             Expr::Path(start, first) => {
-                let before: SmallVec<[Step; 8]> = self.query().steps(first).collect();
+                let before: SmallVec<Step, 8> = self.query().steps(first).collect();
                 let mut after = before.clone();
                 after.iter_mut().for_each(|step| step.predicates = list(self, step.predicates, Role::Predicate));
                 let first = if after == before { first } else { self.chained(&after, NONE) };

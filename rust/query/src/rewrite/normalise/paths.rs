@@ -12,7 +12,7 @@ const MAX_BRANCHES: usize = 64;
 
 const HERE: Step = Step { axis: Axis::SelfAxis, test: NodeTest::Node, predicates: NONE, next: NONE };
 
-type Steps = SmallVec<[Step; 8]>;
+type Steps = SmallVec<Step, 8>;
 
 impl Normaliser<'_> {
     /// The normal form of a predicate; none if it holds everywhere.
@@ -66,8 +66,8 @@ impl Normaliser<'_> {
     }
 
     /// The paths that a union consists of; none if it has other operands, or too many.
-    fn branches(&self, id: ExprId) -> Option<SmallVec<[(PathStart, StepId); 4]>> {
-        let (mut open, mut found) = (Ids::from_slice(&[id]), SmallVec::new());
+    fn branches(&self, id: ExprId) -> Option<SmallVec<(PathStart, StepId), 4>> {
+        let (mut open, mut found) = (Ids::from([id]), SmallVec::new());
         while let Some(id) = open.pop() {
             match self.expr(id) {
                 Expr::Union(a, b) => open.extend([b, a]),
@@ -91,7 +91,7 @@ impl Normaliser<'_> {
                 }
                 let last = steps.len() - 1;
                 let mut all = self.members(steps[last].predicates);
-                all.extend_from_slice(predicates);
+                all.extend_from_slice_copy(predicates);
                 steps[last].predicates = self.builder.list(&all);
             }
             for tail in tails {

@@ -31,7 +31,7 @@ impl Normaliser<'_> {
         let subject = self.node_set(subject).unwrap_or(subject);
         let members = match self.expr(subject) {
             Expr::Sequence(members) => self.members(members),
-            _ => Ids::from_slice(&[subject]),
+            _ => Ids::from([subject]),
         };
         let is_text = |id: &ExprId| self.kind(*id).is_text() && (members.len() == 1 || !self.may_be_unknown(*id));
         let subjects: Vec<Subject> = if members.iter().all(is_text) {

@@ -18,7 +18,7 @@ const MOST_EXPRESSION_STEPS: usize = 2;
 /// A hosted expression with more uses of free variables has no [`HostCall::inputs`].
 const MOST_INPUTS: usize = 16;
 
-type Ids = SmallVec<[ExprId; 4]>;
+type Ids = SmallVec<ExprId, 4>;
 
 /// An expression that has no cells, and is left to the [`Host`](crate::eval::Host).
 #[derive(Clone, Copy, Debug)]
@@ -281,7 +281,7 @@ impl<'l, 'e> Lowering<'l, 'e> {
 
     /// The same from a start that has its cells.
     pub fn steps(&mut self, mut start: PathStart, steps: &'e [Step], left: usize) -> ExprId {
-        let mut open = SmallVec::<[OpenStep; 4]>::new();
+        let mut open = SmallVec::<OpenStep, 4>::new();
         for (at, step) in steps.iter().enumerate() {
             match step {
                 Step::Axis { axis, test, predicates } => {
@@ -300,7 +300,7 @@ impl<'l, 'e> Lowering<'l, 'e> {
         self.close(start, &open)
     }
 
-    fn push(&self, open: &mut SmallVec<[OpenStep; 4]>, mut step: OpenStep) {
+    fn push(&self, open: &mut SmallVec<OpenStep, 4>, mut step: OpenStep) {
         let is_bare = |step: &OpenStep, axis| {
             step.axis == axis && step.test == cells::NodeTest::Node && step.predicates.is_empty()
         };

@@ -368,12 +368,12 @@ impl<'e> Constants<'e> {
             return self.values(value, focus, case);
         }
         if let Some((_, item)) = case.items.iter().rev().find(|(own, _)| *own == slot) {
-            return vec![(case.clone(), Sequence::from_buf([item.clone()]))];
+            return vec![(case.clone(), Sequence::from([item.clone()]))];
         }
         let mut known = Vec::new();
         for (mut case, item) in self.items(value, focus, case) {
             case.items.push((slot, item.clone()));
-            known.push((case, Sequence::from_buf([item])));
+            known.push((case, Sequence::from([item])));
         }
         known
     }

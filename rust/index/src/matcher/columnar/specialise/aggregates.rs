@@ -35,7 +35,7 @@ impl<'d> Specialiser<'_, 'd> {
     /// Aggregates a sequence. The result type depends on the row, so there are two alternatives: a double for the rows
     /// that select any double, and another type for the remaining rows.
     pub(super) fn aggregate(&mut self, function: Function, items: &RowSequence<'d>) -> Specialised<RowSequence<'d>> {
-        let (mut members, mut fails) = (AggregateInputs::new(), Conditions::from_slice(&[items.fails]));
+        let (mut members, mut fails) = (AggregateInputs::new(), Conditions::from([items.fails]));
         for (has_item, operand) in &items.items {
             match self.arithmetic_operand(operand)? {
                 None => fails.push(*has_item),

@@ -145,7 +145,7 @@ impl<'d> Specialiser<'_, 'd> {
         let exists = if is_xpath1 { ALWAYS } else { next.exists(self.formula) };
         let no_item = (self.formula.not(exists), None);
         let alternatives = next.items.iter().map(|(has_item, operand)| (*has_item, Some(operand.clone())));
-        let (mut results, mut fails) = (RowSequence::alternatives(NEVER), Conditions::from_slice(&[next.fails]));
+        let (mut results, mut fails) = (RowSequence::alternatives(NEVER), Conditions::from([next.fails]));
         for (is_chosen, argument) in alternatives.chain([no_item]).filter(|(is_chosen, _)| *is_chosen != NEVER) {
             self.charge(1)?;
             chosen.push(argument);
@@ -203,7 +203,7 @@ impl<'d> Specialiser<'_, 'd> {
         }
         let known = |argument: &Argument<'d>| match argument {
             None => Ok(Sequence::new()),
-            Some(RowItem::Known(item)) => Ok(Sequence::from_buf([item.clone()])),
+            Some(RowItem::Known(item)) => Ok(Sequence::from([item.clone()])),
             Some(_) => Err(NoFormula::Opaque),
         };
         let mut arguments = arguments.iter().map(known).collect::<Specialised<Vec<_>>>()?;

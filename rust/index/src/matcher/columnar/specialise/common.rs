@@ -63,7 +63,7 @@ pub(in crate::matcher) struct CommonResults<'d> {
 #[derive(Default)]
 pub(super) struct OccurrenceNumbers {
     evaluations: usize,
-    numbers: SmallVec<[(Occurrence, Option<u32>); 4]>,
+    numbers: SmallVec<(Occurrence, Option<u32>), 4>,
 }
 
 impl<'d> CommonResults<'d> {

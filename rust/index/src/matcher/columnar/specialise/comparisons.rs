@@ -310,7 +310,7 @@ impl<'d> Specialiser<'_, 'd> {
             let is_dense = count * DENSE_LIST_DIVISOR >= table_rows;
             cost += if is_dense { (count + table_rows / ZONE_ROWS) / 8 } else { count };
             let listed = if is_dense { formula.one_of_many_rows(rows, table_rows) } else { formula.one_of_rows(rows) };
-            let mut conditions = Conditions::from_slice(&[listed]);
+            let mut conditions = Conditions::from([listed]);
             for code in codes.iter().filter(|code| coded.rows(**code).len() > max_listed) {
                 conditions.push(formula.compare(CompareOp::Equal, Term::Column(source), Term::Known((*code).into())));
             }
@@ -373,7 +373,7 @@ impl<'d> Specialiser<'_, 'd> {
         is_subject: bool,
         text: &str,
     ) -> Specialised<Condition> {
-        let (texts, mut matching_rows) = (self.texts(column)?, SmallVec::<[u32; 64]>::new());
+        let (texts, mut matching_rows) = (self.texts(column)?, SmallVec::<u32, 64>::new());
         for row in self.candidates.0.iter().cloned().flatten() {
             let constant = texts.get(self.constants, row as usize);
             let (subject, needle) = if is_subject { (constant, text) } else { (text, constant) };

@@ -130,7 +130,7 @@ pub(super) struct Specialiser<'s, 'd> {
     /// The rows for which the formula must be correct, and their count.
     candidates: (&'s [Range<u32>], usize),
     /// The constants for the evaluator. An opaque subexpression overwrites the slots in which rows differ.
-    row: SmallVec<[ConstantRef<'d>; 8]>,
+    row: SmallVec<ConstantRef<'d>, 8>,
     /// The variables in scope whose values differ between rows, innermost last. The evaluator holds the uniform
     /// variables.
     variables: Vec<(u32, RowSequence<'d>)>,
@@ -145,7 +145,7 @@ pub(super) struct Specialiser<'s, 'd> {
     reused: ReusedResults<'d>,
     /// For each junction, by the number of its first member, the position of the member that last decided it for all
     /// rows. The nodes of a document resemble each other, so that member is tried first at the next node.
-    leaders: SmallVec<[u8; 32]>,
+    leaders: SmallVec<u8, 32>,
     /// The number of substring tests that were made for single rows.
     searched_rows: usize,
     window: Window,
@@ -623,7 +623,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
         let body = |this: &mut Self| this.assuming(has_item, body);
         match (value.class, operand) {
             (ItemClass::Known, RowItem::Known(item)) => {
-                self.evaluator.bind(slot, Ok(Sequence::from_buf([item])));
+                self.evaluator.bind(slot, Ok(Sequence::from([item])));
                 body(self)
             }
             (ItemClass::Known, _) => Err(NoFormula::Opaque),

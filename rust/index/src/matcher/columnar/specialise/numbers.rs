@@ -97,7 +97,7 @@ impl<'d> Specialiser<'_, 'd> {
         values: &RowSequence<'d>,
         mut operation: impl FnMut(&mut Self, &RowItem<'d>) -> Specialised<RowSequence<'d>>,
     ) -> Specialised<RowSequence<'d>> {
-        let (mut results, mut fails) = (RowSequence::alternatives(NEVER), Conditions::from_slice(&[values.fails]));
+        let (mut results, mut fails) = (RowSequence::alternatives(NEVER), Conditions::from([values.fails]));
         for (has_item, operand) in &values.items {
             self.charge(1)?;
             let result = operation(self, operand)?;

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 /// The node visits that one unit of the budget pays for.
 const VISITS_PER_UNIT: u64 = 4;
 
-pub(super) type NodeBuffer = SmallVec<[NodeId; 8]>;
+pub(super) type NodeBuffer = SmallVec<NodeId, 8>;
 
 /// How the caller uses the items of a path, a step or a filter.
 #[derive(Clone, Copy, Default)]
@@ -222,7 +222,7 @@ impl<'d> Specialiser<'_, 'd> {
         if predicates.is_empty() {
             return Ok(());
         }
-        let mut ordered: SmallVec<[&Subexpr; 4]> = predicates.iter().collect();
+        let mut ordered: SmallVec<&Subexpr, 4> = predicates.iter().collect();
         // Positions and the errors of strict evaluation depend on the order of predicates.
         let are_independent = self.errors.is_none()
             && !predicates.iter().any(|predicate| self.query.facts(predicate.expr).is_positional());
@@ -307,7 +307,7 @@ impl<'d> Specialiser<'_, 'd> {
             from.items.iter().try_for_each(|(_, operand)| node_of(operand).map(drop))?;
         }
         let mut values = RowSequence { are_alternatives: from.is_single(), ..RowSequence::sequence(NEVER) };
-        let mut fails = Conditions::from_slice(&[from.fails]);
+        let mut fails = Conditions::from([from.fails]);
         let contexts = self.contexts(&from.items, self.query.facts(b.expr).uses_position())?;
         for (has_item, context) in from.conditions().zip(&contexts) {
             let mapped = self.assuming(has_item, |this| this.values(b, context))?;

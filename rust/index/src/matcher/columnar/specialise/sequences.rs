@@ -8,7 +8,7 @@ use crate::matcher::columnar::formula::{ALWAYS, Condition, Conditions, Formula, 
 use crate::segment::table::NumericType;
 use sardonyx_query::ir::cells::CompareOp;
 use sardonyx_query::library::{Atomic, Failure, Item, Outcome, Sequence};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// A list of earlier conditions is collapsed into one at this length, which keeps formulas both small and shallow.
 const MAX_CHAIN: usize = 16;
@@ -37,7 +37,7 @@ impl RowItem<'_> {
     }
 }
 
-pub(super) type ConditionalItems<'d> = SmallVec<[(Condition, RowItem<'d>); 2]>;
+pub(super) type ConditionalItems<'d> = SmallVec<(Condition, RowItem<'d>), 2>;
 
 /// A sequence for each row. The sequence of a given row consists of the items whose conditions hold for it, in list
 /// order.
@@ -62,7 +62,7 @@ impl<'d> RowSequence<'d> {
     }
 
     pub(super) fn single(operand: RowItem<'d>, fails: Condition) -> RowSequence<'d> {
-        RowSequence { items: smallvec![(ALWAYS, operand)], fails, are_alternatives: true }
+        RowSequence { items: SmallVec::from([(ALWAYS, operand)]), fails, are_alternatives: true }
     }
 
     /// The same sequence for all rows. `None` stands for a dynamic error.
@@ -192,7 +192,7 @@ impl EarlierConditions {
     pub(super) fn first(&mut self, formula: &mut Formula, condition: Condition) -> Condition {
         let any = formula.junction(true, self.0.iter().copied());
         if self.0.len() == MAX_CHAIN {
-            self.0 = smallvec![any];
+            self.0 = SmallVec::from([any]);
         }
         self.0.push(condition);
         formula.and_not(condition, any)

@@ -13,7 +13,7 @@ use hashbrown::HashMap;
 use sardonyx_query::eval::Focus;
 use sardonyx_query::ir::cells::{Expr, Function};
 use sardonyx_query::library::Item;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -78,7 +78,7 @@ impl<'d> Specialiser<'_, 'd> {
         (subexpr, sets): (&Subexpr, &'d ConstantSets),
         question: Question,
         focus: &Focus<'d>,
-    ) -> Specialised<Option<SmallVec<[SetGroup; 4]>>> {
+    ) -> Specialised<Option<SmallVec<SetGroup, 4>>> {
         let Some(sieve) = self.worthwhile_sieve(sets) else { return Ok(None) };
         let (subjects, needles) = (sets.part(SetsPart::Subjects), sets.part(SetsPart::Needles));
         let mut all_groups = SmallVec::new();
@@ -114,9 +114,9 @@ impl<'d> Specialiser<'_, 'd> {
         sieve: &Sieve,
         question: Question,
         focus: &Focus<'d>,
-    ) -> Specialised<SmallVec<[(u32, Condition); 4]>> {
+    ) -> Specialised<SmallVec<(u32, Condition), 4>> {
         if sieve.sides.is_none() {
-            return Ok(smallvec![(0, true.into())]);
+            return Ok(SmallVec::from([(0, true.into())]));
         }
         let (subjects, column) =
             (sets.part(SetsPart::Subjects), self.table.column_of_sets(subexpr, SetsPart::Subjects));

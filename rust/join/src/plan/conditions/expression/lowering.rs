@@ -179,7 +179,7 @@ impl<'l> Lowering<'l> {
     }
 
     /// Lowers an operand in which a node-set means any of its nodes, and adds such a node-set to `sets`.
-    fn lower_set_operand(&mut self, id: ExprId, sets: &mut SmallVec<[InputSlot; 2]>) -> ExprId {
+    fn lower_set_operand(&mut self, id: ExprId, sets: &mut SmallVec<InputSlot, 2>) -> ExprId {
         let Some(reference) = self.reference(id).filter(|reference| !reference.is_variable()) else {
             return self.lower_value(id);
         };
@@ -189,7 +189,7 @@ impl<'l> Lowering<'l> {
     }
 
     /// Records a comparison over `sets` as an `Existential`, and returns the placeholder for its outcome.
-    fn existential(&mut self, comparison: ExprId, sets: SmallVec<[InputSlot; 2]>) -> ExprId {
+    fn existential(&mut self, comparison: ExprId, sets: SmallVec<InputSlot, 2>) -> ExprId {
         if sets.is_empty() {
             return comparison;
         }

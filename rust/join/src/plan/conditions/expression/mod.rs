@@ -71,7 +71,7 @@ struct InputVariable {
 struct Existential {
     comparison: ExprId,
     /// One or two node-sets. Their slots take each stored string-value in turn.
-    sets: SmallVec<[InputSlot; 2]>,
+    sets: SmallVec<InputSlot, 2>,
     /// The slot that receives the outcome, as 1 or 0.
     result: u32,
 }
@@ -252,7 +252,7 @@ impl Expression {
 /// `None` if that runs out.
 pub(super) struct Evaluation<'r> {
     query: Query<'r>,
-    constants: SmallVec<[ConstantRef<'r>; 8]>,
+    constants: SmallVec<ConstantRef<'r>, 8>,
     evaluator: Evaluator<'r>,
     remaining: &'r mut u64,
     /// The first dynamic error since the caller last took this field.

@@ -58,7 +58,7 @@ impl Parsing<'_> {
         let base = self.parser.operands.len();
         let positional = matches!(signature.function, Function::Position | Function::Last);
         let mut part = Finished { height: 0, positional, ..Finished::root() };
-        let mut places = SmallVec::<[usize; 4]>::new();
+        let mut places = SmallVec::<usize, 4>::new();
         while self.token != Token::Close {
             let argument_at = self.at;
             let builder = &self.parser.builder;
@@ -122,7 +122,7 @@ impl Parsing<'_> {
     /// XPath 1.0 has no dynamic errors, so pattern, replacement, flags and searches are literals, and checked here.
     fn check_pattern(&self, function: Function, arguments: &[ExprId], places: &[usize]) -> Result<(), XPathError> {
         let builder = &self.parser.builder;
-        let mut literals = SmallVec::<[&str; 3]>::new();
+        let mut literals = SmallVec::<&str, 3>::new();
         for (argument, at) in arguments.iter().zip(places).skip(1) {
             match builder.cells[*argument as usize].slot().map(|slot| &builder.constants[slot as usize]) {
                 Some(Constant::String(text)) => literals.push(text),
