@@ -105,6 +105,9 @@ def definition_of(name: str, module: str) -> Definition:
         if target == name and statement.value is not None:
             is_variable = isinstance(statement.value, ast.Call) and ast.unparse(statement.value.func) == "TypeVar"
             return Alias(module, "Any" if is_variable else ast.unparse(statement.value), description)
+    nodes = (node for statement in top_level(module) for node in ast.walk(statement))
+    if not hasattr(builtins, name) and any(isinstance(node, ast.TypeVar) and node.name == name for node in nodes):
+        return Alias(module, "Any", "")
     if hasattr(builtins, name) or name == "Any":
         return Foreign(f"builtins.{name}")
     raise LookupError(f"{module} does not define the type {name}")

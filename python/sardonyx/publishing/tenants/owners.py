@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Generic, TypeVar
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
@@ -43,12 +44,15 @@ class Owner:
         """Count CPU time that was spent for it. That limits requests, so only the service keeps count."""
 
 
-class Owners[Kind: Owner]:
+_Owner_co = TypeVar("_Owner_co", bound=Owner, covariant=True)
+
+
+class Owners(Generic[_Owner_co]):  # noqa: UP046 - a type parameter would be inferred as invariant
     """Any thread may read while one changes it."""
 
     def __init__(
         self, store: Store, settings: PublishingSettings, now: Callable[[], datetime],
-        make: Callable[[Scope, Quotas | None, Kind | None], Kind],
+        make: Callable[[Scope, Quotas | None, _Owner_co | None], _Owner_co],
     ) -> None:  # fmt: skip
         """`make` makes an owner, given the one that it replaces."""
         self.settings, self.now, self._make_owner = settings, now, make
@@ -58,7 +62,7 @@ class Owners[Kind: Owner]:
         """By prefix, `notification_bytes_per_day` of a store with one writer; see `Meter`."""
         self.lowest_cost_limit = settings.quotas.cost_limit
         """Of all tenants since the start."""
-        self._owners: dict[str, Kind] = {}
+        self._owners: dict[str, _Owner_co] = {}
         self.load(store)
 
     def load(self, store: Store) -> list[str]:
@@ -80,11 +84,11 @@ class Owners[Kind: Owner]:
         """Their names, sorted."""
         return iter(sorted(self._owners.copy()))
 
-    def get(self, tenant_id: str | None) -> Kind | None:
+    def get(self, tenant_id: str | None) -> _Owner_co | None:
         """A tenant; for None the operator."""
         return self.operator if tenant_id is None else self._owners.get(tenant_id)
 
-    def owner_of(self, stored_id: str | None) -> Kind:
+    def owner_of(self, stored_id: str | None) -> _Owner_co:
         """Whom a stored subscription, endpoint or stream belongs to."""
         if not stored_id or stored_id[0] != "@":
             return self.operator
