@@ -3,24 +3,26 @@
 #   docker run --name sardonyx --publish 127.0.0.1:8484:8484 --volume sardonyx:/data sardonyx
 # For other extras than those of EXTRAS below, add for example: --build-arg EXTRAS=service,amqp10
 
-FROM rust:1-slim-bookworm AS build
-RUN apt-get update \
-    && apt-get install --yes --no-install-recommends python3-venv \
-    && python3 -m venv /opt/build
+FROM rust:1.100-slim-trixie AS rust
+
+FROM python:3.15-trixie AS build
+ENV RUSTUP_HOME=/usr/local/rustup CARGO_HOME=/usr/local/cargo PATH=/usr/local/cargo/bin:$PATH
+COPY --from=rust /usr/local/rustup /usr/local/rustup
+COPY --from=rust /usr/local/cargo /usr/local/cargo
 WORKDIR /source
 COPY . .
-RUN /opt/build/bin/pip install --quiet --constraint constraints.txt maturin \
-    && PATH="/opt/build/bin:$PATH" pip wheel --no-build-isolation --no-deps --wheel-dir /wheels .
+RUN pip install --quiet --constraint constraints.txt maturin \
+    && pip wheel --no-build-isolation --no-deps --wheel-dir /wheels .
 
 # This image has the compiler and the OpenSSL headers that the extra amqp10 needs.
-FROM python:3.13-bookworm AS install
+FROM python:3.15-trixie AS install
 ARG EXTRAS=service,amqp091,dtd,kafka,mqtt,stomp,wrappers,xlsx,xsd
 COPY --from=build /wheels /wheels
 COPY constraints.txt /
 RUN pip install --no-cache-dir --ignore-installed --root /installed --constraint /constraints.txt \
     "$(echo /wheels/*.whl)[$EXTRAS]"
 
-FROM python:3.13-slim-bookworm
+FROM python:3.15-slim-trixie
 COPY --from=install /installed /
 RUN echo 'host: 0.0.0.0' > /etc/sardonyx.yaml \
     && useradd --create-home sardonyx \

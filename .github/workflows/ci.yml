@@ -16,10 +16,13 @@ concurrency:
   group: ${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
+env:
+  # A new Rust brings new lints, which only the weekly run should meet. constraints.txt pins those of Python.
+  RUSTUP_TOOLCHAIN: ${{ github.event_name == 'schedule' && 'stable' || '1.100.1' }}
+
 jobs:
   # The runner has no ../shared, so tests of recorded answers are skipped; see CONTRIBUTING.md.
   # Each tier has a job with the locked dependencies. Once a week, all of them run with the newest ones instead.
-  # The newest Python and Java run `make test`, and the versions in between run the demo.
   # The long tier has the random comparisons in full, so it tests the core as it is shipped.
   test:
     runs-on: ubuntu-24.04 # brings Rust, Chrome and chromedriver
@@ -27,47 +30,32 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11"]
-        java: ["17"]
-        targets: ${{ fromJSON(github.event_name == 'schedule' && '["newest"]' || '["test", "test-long PROFILE=release", "test-servers", "test-spark", "test-versions", "test-alone", "test-rust"]') }}
-        include:
-          - python: "3.13"
-            java: "21"
-            targets: demo
-          - python: "3.15"
-            java: "25"
-            targets: ${{ github.event_name == 'schedule' && 'newest' || 'test' }}
-    env:
-      # A new Rust brings new lints, which only the weekly run should meet. constraints.txt pins those of Python.
-      RUSTUP_TOOLCHAIN: ${{ github.event_name == 'schedule' && 'stable' || '1.95.0' }}
+        targets: ${{ fromJSON(github.event_name == 'schedule' && '["newest"]' || '["test", "test-long PROFILE=release", "test-servers", "test-spark", "test-versions", "test-alone", "test-rust", "demo"]') }}
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          # The last one becomes `python`, and `make test-versions` needs the first.
-          python-version: |
-            3.15
-            ${{ matrix.python }}
+          python-version-file: .python-version
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: ${{ matrix.java }}
+          java-version: "25"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq pgbouncer
       - uses: Swatinem/rust-cache@v2
         with:
-          key: ${{ matrix.python }}-${{ matrix.targets }}
+          key: ${{ matrix.targets }}
       - name: Keep the downloaded servers
         uses: actions/cache@v4
         with:
           path: ~/.cache/sardonyx-tests
-          key: servers-${{ matrix.targets }}-${{ matrix.python }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt', 'pyproject.toml') }}
+          key: servers-${{ matrix.targets }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt', 'pyproject.toml') }}
           restore-keys: servers-${{ matrix.targets }}-
       - run: make PYTHON=python ${{ matrix.targets }}
 
-  # One abi3 wheel for each platform covers Python 3.11 and later. It is built from the sdist.
+  # One abi3 wheel for each platform covers Python 3.15 and later. It is built from the sdist.
   wheel:
     if: github.event_name != 'schedule'
     runs-on: ${{ matrix.runner }}
@@ -82,7 +70,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal
       - run: make PYTHON=python wheel
       - name: Try the wheel
         run: |
@@ -115,7 +104,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal
       - run: python -m pip install --constraint constraints.txt . pytest
       - run: python -m tests.versions.first_steps
 
@@ -127,8 +117,10 @@ jobs:
         with:
           persist-credentials: false
       - run: |
-          docker run --volume "$PWD:/source" --workdir /source python:3.13-alpine sh -ec '
-            apk add --quiet build-base cargo
+          docker run --volume "$PWD:/source" --workdir /source --env RUSTUP_TOOLCHAIN python:3.15-alpine sh -ec '
+            apk add --quiet build-base rustup
+            rustup-init -y --profile minimal --default-toolchain "$RUSTUP_TOOLCHAIN"
+            . "$HOME/.cargo/env"
             pip install --constraint constraints.txt . pytest
             python -m tests.versions.first_steps'
 

@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+env:
+  RUSTUP_TOOLCHAIN: "1.100.1"
+
 jobs:
   parts:
     runs-on: ubuntu-24.04
@@ -36,11 +39,12 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the oldest pandas and NumPy have no wheels for later versions
+          python-version-file: .python-version
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq pgbouncer
       - uses: Swatinem/rust-cache@v2
       - name: Keep the downloaded servers

@@ -11,7 +11,7 @@ fields:
 sink: {format: delta, path: alerts}
 checkpoint: checkpoints/alerts
 spark:
-  spark.jars.packages: io.delta:delta-spark_4.1_2.13:4.4.1   # the Delta Lake for your version of Spark
+  spark.jars.packages: io.delta:delta-spark_4.3_2.13:4.5.0   # the Delta Lake for your version of Spark
   spark.sql.extensions: io.delta.sql.DeltaSparkSessionExtension
   spark.sql.catalog.spark_catalog: org.apache.spark.sql.delta.catalog.DeltaCatalog
   spark.databricks.delta.snapshotPartitions: 2   # Delta's default of 50 suits a cluster

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from sardonyx import __version__
 from sardonyx.cli import codes, main
 
-PORTABLE = "cp311-abi3-manylinux_2_17_x86_64.manylinux2014_x86_64"
+PORTABLE = "cp315-abi3-manylinux_2_17_x86_64.manylinux2014_x86_64"
 
 
 def wheel(folder, name, version, tag, *metadata):
@@ -29,7 +29,7 @@ def wheel(folder, name, version, tag, *metadata):
 @pytest.fixture
 def ours(tmp_path, monkeypatch):
     (index := tmp_path / "index").mkdir()
-    for python in ("cp311-cp311", "cp312-cp312"):
+    for python in ("cp315-cp315", "cp316-cp316"):
         for platform in ("manylinux2014_x86_64", "manylinux_2_27_x86_64", "manylinux_2_34_x86_64"):
             wheel(index, "numpy", "2.0", f"{python}-{platform}")
         wheel(index, "numpy", "2.0", f"{python}-manylinux_2_28_aarch64")
@@ -52,14 +52,14 @@ def archive(*arguments):
 @pytest.mark.parametrize(
     ("tag", "options", "numpy", "pandas"),
     [
-        (PORTABLE, ["--python", "3.11"], "cp311-cp311-manylinux_2_27_x86_64", "3.0"),
+        (PORTABLE, ["--python", "3.15"], "cp315-cp315-manylinux_2_27_x86_64", "3.0"),
         (
             PORTABLE,
-            ["--python", "3.12.4", "--glibc", "2.26", "--with", "pandas<3"],
-            "cp312-cp312-manylinux2014_x86_64",
+            ["--python", "3.16.4", "--glibc", "2.26", "--with", "pandas<3"],
+            "cp316-cp316-manylinux2014_x86_64",
             "2.3",
         ),
-        ("cp311-abi3-manylinux_2_28_aarch64", ["--python", "3.12"], "cp312-cp312-manylinux_2_28_aarch64", "3.0"),
+        ("cp315-abi3-manylinux_2_28_aarch64", ["--python", "3.16"], "cp316-cp316-manylinux_2_28_aarch64", "3.0"),
     ],
 )
 def test_the_dependencies_are_those_of_the_executors(ours, tag, options, numpy, pandas):
@@ -80,13 +80,13 @@ def test_the_dependencies_are_those_of_the_executors(ours, tag, options, numpy, 
 @pytest.mark.parametrize(
     ("tag", "options", "message"),
     [
-        ("cp311-abi3-macosx_11_0_arm64", [], "is not a manylinux wheel"),
-        ("cp311-abi3-manylinux_2_34_x86_64", [], "needs glibc 2.34, but the archive is for 2.28"),
-        (PORTABLE, ["--python", "3.10"], "needs Python 3.11 or later, not 3.10: ship an interpreter"),
-        (PORTABLE, ["--python", "python3"], "'python3' is not a version such as 3.12"),
+        ("cp315-abi3-macosx_11_0_arm64", [], "is not a manylinux wheel"),
+        ("cp315-abi3-manylinux_2_34_x86_64", [], "needs glibc 2.34, but the archive is for 2.28"),
+        (PORTABLE, ["--python", "3.14"], "needs Python 3.15 or later, not 3.14: ship an interpreter"),
+        (PORTABLE, ["--python", "python3"], "'python3' is not a version such as 3.15"),
         (PORTABLE, ["-o", "libraries.zip"], "must end with .tar.gz or .tgz"),
         (PORTABLE, ["-o", "missing/libraries.tgz"], "the folder missing does not exist"),
-        (PORTABLE, ["--python", "3.13"], "pip cannot install the packages for Python 3.13"),
+        (PORTABLE, ["--python", "3.17"], "pip cannot install the packages for Python 3.17"),
     ],
 )
 def test_a_failure_names_its_cause_and_keeps_the_last_archive(ours, tmp_path, tag, options, message):
@@ -100,4 +100,4 @@ def test_a_failure_names_its_cause_and_keeps_the_last_archive(ours, tmp_path, ta
 
 def test_a_wheel_of_another_name_or_version(ours):
     assert "is not named like a wheel of Sardonyx" in archive(ours().rename("sardonyx.whl")).stderr
-    assert "warning: the wheel is of version 0.0.1" in archive(ours(version="0.0.1"), "--python", "3.10").stderr
+    assert "warning: the wheel is of version 0.0.1" in archive(ours(version="0.0.1"), "--python", "3.14").stderr

@@ -1,4 +1,4 @@
-"""A missing, old or too new Java is told of at once, by every command that starts Spark."""
+"""A missing or old Java is told of at once, by every command that starts Spark."""
 
 import os
 import subprocess
@@ -13,7 +13,7 @@ from sardonyx.errors import MissingExtraError
 from sardonyx.system import java
 from tests.cli.java_homes import install
 
-NEEDED = "Spark needs Java 17 or later.\nFound: "
+NEEDED = "Sardonyx on Spark needs Java 25 or later.\nFound: "
 
 
 @pytest.fixture(params=["PATH", "JAVA_HOME"])
@@ -24,81 +24,48 @@ def place(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
     return tmp_path
 
 
-@pytest.mark.parametrize("said", ['openjdk version "17.0.15" 2025-04-15', 'openjdk version "25-ea"', "another make"])
+@pytest.mark.parametrize("said", ['openjdk version "25.0.3" 2026-04-21', 'openjdk version "26-ea"', "another make"])
 def test_what_spark_runs_on(said: str, place: Path) -> None:
     install(place, f"echo 'Picked up JAVA_TOOL_OPTIONS: -Xmx1g' >&2; echo '{said}' >&2")
-    assert java.problem((4, 3)) is None
+    assert java.problem() is None
 
 
-@pytest.mark.parametrize("version", ["1.8.0_392", "11.0.2"])
+@pytest.mark.parametrize("version", ["1.8.0_392", "11.0.2", "21.0.7", "24"])
 def test_too_old(version: str, place: Path) -> None:
     command = install(place, f"""echo 'openjdk version "{version}"' >&2""")
-    message = java.problem((4, 3)) or ""
+    message = java.problem() or ""
     assert message.startswith(f"{NEEDED}{command} is Java {version}.\n")
-    assert "apt install openjdk-17" in message
-    assert java.problem((3, 5)) is None
-
-
-@pytest.mark.parametrize(
-    ("spark", "version", "is_refused"),
-    [
-        ((4, 1), 21, False),
-        ((4, 1), 23, True),
-        ((4, 0), 25, True),
-        ((3, 5), 17, False),
-        ((3, 5), 21, True),
-        ((4, 2), 25, False),
-    ],
-)
-def test_too_new_for_this_spark(spark: tuple[int, int], version: int, is_refused: bool, place: Path) -> None:
-    install(place, f"""echo 'openjdk version "{version}.0.1"' >&2""")
-    assert (java.problem(spark) is not None) == is_refused
-
-
-def test_java_23_with_the_security_manager(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    install(place, """echo 'openjdk version "23"' >&2""")
-    monkeypatch.setenv("JAVA_TOOL_OPTIONS", "-Djava.security.manager=allow")
-    assert java.problem((4, 1)) is None
+    assert "apt install openjdk-25" in message
 
 
 def test_spark_may_choose_another_java_itself(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SPARK_CONF_DIR", str(place))
     (place / "spark-env.sh").write_text("# export JAVA_HOME=/opt/java\n")
-    assert java.problem((4, 1)) is not None
+    assert java.problem() is not None
     (place / "spark-env.sh").write_text("export JAVA_HOME=/opt/java\n")
-    assert java.problem((4, 1)) is None
+    assert java.problem() is None
 
 
 def test_the_demo_and_a_local_session_name_the_remedies(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from sardonyx.spark import session
 
-    command = install(place, """echo 'openjdk version "25.0.1"' >&2""")
-    monkeypatch.setattr("sardonyx.spark.portability.SPARK", (4, 1))
+    command = install(place, """echo 'openjdk version "21.0.7"' >&2""")
     # Another test of this process may have started Spark.
     monkeypatch.setattr(session.SparkSession, "getActiveSession", lambda: None)
     monkeypatch.setattr(session.SparkSession, "_instantiatedSession", None)
     monkeypatch.setattr(session, "launched_settings", lambda has_gateway: None)
-    message = (
-        f"Spark 4.1 does not run on Java 25.\nFound: {command} is Java 25.0.1.\n"
-        "Set JAVA_HOME to a Java 17 or 21, or upgrade Spark: pip install 'pyspark>=4.2,<5'"
-    )
+    message = java.problem() or ""
+    assert message.startswith(f"{NEEDED}{command} is Java 21.0.7.\n")
+    assert "https://adoptium.net" in message
     assert CliRunner().invoke(main, ["demo"]).stderr == f"Error: {message}\n"
     with pytest.raises(MissingExtraError) as caught:
         session.local_session()
     assert str(caught.value) == message
 
 
-@pytest.mark.parametrize(("version", "group"), [(21, "spark-older-java"), (25, "spark-newer-java")])
-def test_make_installs_a_spark_for_the_java(version: int, group: str, repository: Path, tmp_path: Path) -> None:
-    install(tmp_path, f"""echo 'openjdk version "{version}"' >&2""")
-    command = ["make", "--dry-run", "demo", f"PYTHON={sys.executable}", f"VENV={tmp_path / 'venv'}"]
-    environment = {**os.environ, "JAVA_HOME": str(tmp_path)}
-    assert f"--group {group}" in subprocess.check_output(command, cwd=repository, env=environment, text=True)
-
-
 def test_a_stand_in_for_java_that_does_not_run(place: Path) -> None:
     command = install(place, "echo 'Unable to locate a Java Runtime.'; exit 1")
-    assert f"Found: {command} does not run: Unable to locate a Java Runtime." in (java.problem((4, 3)) or "")
+    assert f"Found: {command} does not run: Unable to locate a Java Runtime." in (java.problem() or "")
 
 
 @pytest.mark.parametrize("arguments", [["demo"], ["run", "--source", "in", "-s", "q.txt"]])

@@ -77,26 +77,21 @@ def test_continuous_integration_runs_what_readme_says(repository: Path) -> None:
     assert "make test" in (repository / "README.md").read_text()
 
 
-def applies(requirement: Requirement, python: str) -> bool:
-    versions = {"python_version": python, "python_full_version": f"{python}.0"}
-    return requirement.marker is None or requirement.marker.evaluate(versions)
+def applies(requirement: Requirement) -> bool:
+    return requirement.marker is None or requirement.marker.evaluate()
 
 
 def test_every_dependency_is_locked_within_its_range(repository: Path) -> None:
     text = (repository / "constraints.txt").read_text()
     assert "://" not in text
     locked = [Requirement(line) for line in text.splitlines() if not line.startswith("#")]
-    declared = tomllib.loads((repository / "pyproject.toml").read_text())
-    project = declared["project"]
-    groups = declared["dependency-groups"]
-    locked += map(Requirement, groups["spark-older-java"] + groups["spark-newer-java"])
+    project = tomllib.loads((repository / "pyproject.toml").read_text())["project"]
     for wanted in map(Requirement, chain(project["dependencies"], *project["optional-dependencies"].values())):
-        for python in ("3.11", "3.13", "3.15"):
-            if wanted.name == "sardonyx" or not applies(wanted, python):
-                continue
-            pins = (pin for pin in locked if pin.name == canonicalize_name(wanted.name) and applies(pin, python))
-            versions = [specifier.version for pin in pins for specifier in pin.specifier]
-            assert versions and all(version in wanted.specifier for version in versions), f"{wanted}: run `make lock`"
+        if wanted.name == "sardonyx" or not applies(wanted):
+            continue
+        pins = (pin for pin in locked if pin.name == canonicalize_name(wanted.name) and applies(pin))
+        versions = [specifier.version for pin in pins for specifier in pin.specifier]
+        assert versions and all(version in wanted.specifier for version in versions), f"{wanted}: run `make lock`"
 
 
 def test_install_commands_name_a_path_and_extras_that_exist(repository: Path) -> None:

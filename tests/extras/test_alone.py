@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import sys
 import time
 import tomllib
 from contextlib import contextmanager
@@ -220,24 +219,6 @@ def test_a_stream_that_joins_on_the_executors(alone):
     (alone.folder / "pipeline.yaml").write_text(json.dumps(pipeline | {"joins_on": "executors"}))
     alone.sardonyx("run --config pipeline.yaml")
     assert sorted(pq.read_table(alone.folder / "out")["subscription_id"].to_pylist()) == ["big", "paid"]
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 13), reason="NumPy 1 ends with Python 3.12")
-def test_beside_numpy_1_and_spark_3_5(wheel, tmp_path):
-    (tmp_path / "o.xml").write_bytes(ORDER)
-    platform = Environment(tmp_path)
-    platform.pip_install("pyspark==3.5.*", "numpy==1.26.4", "pandas==2.1.4", "pyarrow==14.0.1", "setuptools")
-    platform.pip_install(f"{wheel}[spark-provided]")
-    program = """
-        import numpy, pandas
-        from sardonyx.spark import local_session, read
-
-        local_session(1)
-        read("o.xml", {"total": ("/order/@total", "int")}).select("total").toPandas().to_parquet("totals")
-        print(numpy.__version__, pandas.__version__, *pandas.read_parquet("totals")["total"])
-    """
-    assert platform.python(program) == "1.26.4 2.1.4 250"
-    shutil.rmtree(tmp_path / "venv")
 
 
 @extras("docs")

@@ -28,6 +28,8 @@ class Break(NamedTuple):
     """Words of the upgrade step in CHANGELOG.md that tells users so."""
 
 
+_VERSIONS = "If you use an older Python than 3.15"
+
 BREAKS: list[Break] = [
     Break(
         "guides/spark-joins.md",
@@ -41,6 +43,10 @@ BREAKS: list[Break] = [
         'Broker(ignore_namespaces=True, timestamp="fileOrder")\nbroker.register("unanswered"',
         "If a join reads files that have no timestamp",
     ),
+    Break("reference/cli.md", "--python 3.12 --with pandas==2.1.4", "--python 3.15 --with pandas==3.1.2", _VERSIONS),
+    Break("guides/spark-cluster.md", "python=3.12", "python=3.15", _VERSIONS),
+    Break("guides/spark-pipelines.md", "kafka-0-10_2.13:4.1.4", "kafka-0-10_2.13:4.3.0", _VERSIONS),
+    Break("guides/service-operations.md", "kafka-0-10_2.13:4.1.4", "kafka-0-10_2.13:4.3.0", _VERSIONS),
 ]
 
 

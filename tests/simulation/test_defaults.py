@@ -131,8 +131,6 @@ def test_a_stream_on_spark(world, spark, joins_on, tmp_path):
     from sardonyx.spark.joins.buckets.stream import STATE_STORE
     from tests.spark.spark_support import configured
 
-    if joins_on == "executors" and spark.version < "4":
-        pytest.skip("streams join on the executors from Spark 4.0 on")
     rows = []
 
     def write(frame, _batch_id):

@@ -6,17 +6,10 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from sardonyx import Subscription
-
-needs_delta_lake = pytest.mark.skipif(
-    not version("pyspark").startswith("4.1."), reason="the Delta Lake of this test is built for Spark 4.1"
-)
 
 Pairs = set[tuple[str, str]]
 
@@ -37,9 +30,8 @@ SUBSCRIPTIONS = [
 
 def pairs(frame: Any) -> Pairs:
     """(document_id, subscription_id) of a DataFrame of notifications, which must hold each only once."""
-    from sardonyx.spark.portability import to_arrow
 
-    table = to_arrow(frame.select("document_id", "subscription_id"))
+    table = frame.select("document_id", "subscription_id").toArrow()
     rows = list(zip(table["document_id"].to_pylist(), table["subscription_id"].to_pylist(), strict=True))
     assert len(rows) == len(set(rows)), "a notification appears twice"
     return set(rows)

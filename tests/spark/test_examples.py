@@ -14,7 +14,7 @@ import pytest
 import yaml
 from lxml import etree
 
-from tests.spark.spark_support import drop, needs_delta_lake
+from tests.spark.spark_support import drop
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 LAKEHOUSE = EXAMPLES / "lakehouse"
@@ -111,7 +111,6 @@ def lay_out_bursts(shared: Path, folder: Path) -> dict[str, object]:
 @pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-@needs_delta_lake
 def test_bursts(shared, tmp_path):
     expected = lay_out_bursts(shared, tmp_path)
     done = subprocess.run([sys.executable, "-c", BURSTS], cwd=tmp_path, capture_output=True, text=True)

@@ -1,4 +1,4 @@
-"""Spark 4.2 and later warn about pandas 3. The calls that Sardonyx makes should not show that warning."""
+"""Spark warns about pandas 3. The calls that Sardonyx makes should not show that warning."""
 
 import subprocess
 import sys

@@ -14,13 +14,12 @@ import pytest
 pytest.importorskip("pyspark")
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings
-from tests.spark.spark_support import needs_delta_lake
 from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka, spark_cluster
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "stream"
 
-pytestmark = [pytest.mark.spark, pytest.mark.soak, pytest.mark.timeout(1800), needs_delta_lake]
+pytestmark = [pytest.mark.spark, pytest.mark.soak, pytest.mark.timeout(1800)]
 
 
 def test_the_program_prints_what_its_readme_says():

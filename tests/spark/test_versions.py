@@ -1,4 +1,4 @@
-"""A selection of the tests on other versions of Spark, which pip installs ahead of this environment's packages."""
+"""A selection of the tests on the newest Spark 4, which pip installs ahead of this environment's packages."""
 
 from __future__ import annotations
 
@@ -9,13 +9,6 @@ import sys
 import pytest
 
 from tests.support.loopback import LOG_VARIABLE
-
-VERSIONS = {
-    # With the oldest libraries that pyproject.toml allows.
-    "3.5": ["pyspark==3.5.*", "pandas==1.5.3", "numpy==1.23.5", "pyarrow==18.0.0"],
-    "4.0": ["pyspark==4.0.*"],
-    "newest": ["pyspark<5", "pyarrow"],  # the lock has an older PyArrow, which works beside NumPy 1
-}
 
 SELECTION = [
     "streams/test_backlog.py::test_a_batch_that_is_replayed_after_a_restart_waits_too",
@@ -53,22 +46,31 @@ SELECTION = [
 
 def test_subscriptions_in_a_dataframe(spark):
     from sardonyx.spark import matcher
-    from sardonyx.spark.portability import to_arrow
 
     rules = spark.sql("SELECT 'a' AS subscription_id, '/a' AS query")
     assert len(matcher(rules)) == 1
-    assert to_arrow(rules.limit(0)).to_pydict() == {"subscription_id": [], "query": []}
+    assert rules.limit(0).toArrow().to_pydict() == {"subscription_id": [], "query": []}
+
+
+@pytest.mark.parametrize(("has_jvm", "package"), [(True, "pyspark"), (False, "pyspark-client")])
+def test_an_older_pyspark_is_refused_with_the_remedy(has_jvm, package):
+    program = "import pyspark; pyspark.__version__ = '4.2.1'; "
+    program += "" if has_jvm else "del pyspark.SparkContext; "
+    done = subprocess.run(
+        [sys.executable, "-c", f"{program}import sardonyx.spark.portability"], capture_output=True, text=True
+    )
+    assert "MissingExtraError: sardonyx.spark needs Spark 4.3 or later" in done.stderr
+    assert f"pip install '{package}>=4.3,<5'" in done.stderr
 
 
 @pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("version", VERSIONS)
-def test_other_versions(repository, tmp_path, version):
+def test_the_newest_spark(repository, tmp_path):
     packages = tmp_path / "packages"
     environment = {name: value for name, value in os.environ.items() if "SPARK" not in name and name != LOG_VARIABLE}
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target", packages]
-    subprocess.run([*install, *VERSIONS[version]], check=True, env=environment)
+    subprocess.run([*install, "pyspark<5"], check=True, env=environment)
     options = {"cwd": repository, "env": environment | {"PYTHONPATH": str(packages)}, "check": True}
     where = "import pyspark, sys; print(pyspark.__version__); assert pyspark.__file__.startswith(sys.argv[1])"
     subprocess.run([sys.executable, "-c", where, packages], **options)

@@ -5,7 +5,6 @@ import platform
 import subprocess
 import sys
 import weakref
-import zipfile
 
 import pyarrow as pa
 import pytest
@@ -94,19 +93,3 @@ def test_a_cached_index_does_not_keep_its_decrypted_broadcast(tmp_path):
     del reference
     assert broadcast() is None
     assert IndexReference(Limits(), "i.sdx", content_hash).index() is index
-
-
-@pytest.mark.parametrize(("archive", "is_read_again"), [("kafka-clients-3.9.1.jar", False), ("rules.zip", True)])
-def test_a_task_does_not_read_the_jars_of_connectors_again(tmp_path, archive, is_read_again):
-    zipfile.ZipFile(tmp_path / archive, "w").close()
-    code = """
-import importlib, importlib.util, zipfile
-sys.path.append(path := pickle.load(sys.stdin.buffer))
-importlib.util.find_spec("added")
-reduce_task_overhead()
-with zipfile.ZipFile(path, "a") as archive:
-    archive.writestr("added.py", "")
-importlib.invalidate_caches()
-print(importlib.util.find_spec("added") is not None)
-"""
-    assert in_worker(code, str(tmp_path / archive)) == str(is_read_again)

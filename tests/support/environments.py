@@ -8,7 +8,6 @@ import sys
 import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib.metadata import version
 from pathlib import Path
 from textwrap import dedent
 
@@ -40,14 +39,12 @@ def packed_wheel(folder: Path) -> Path:
 class Environment:
     """A virtual environment in a folder, where its commands run."""
 
-    def __init__(self, folder: Path, *requirements: str, python: str | Path = sys.executable) -> None:
-        """The `requirements` get their locked versions, and PySpark that of the running environment."""
+    def __init__(self, folder: Path, *requirements: str) -> None:
+        """The `requirements` get their locked versions."""
         self.folder, programs = folder, folder / "venv" / "bin"
-        subprocess.run([python, "-m", "venv", "--without-pip", programs.parent], check=True)
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", programs.parent], check=True)
         if requirements:
-            spark_pin = programs.parent / "spark.txt"
-            spark_pin.write_text(f"pyspark=={version('pyspark')}")
-            self.uv_install("-c", "constraints.txt", "-c", spark_pin, *requirements)
+            self.uv_install("-c", "constraints.txt", *requirements)
         self._variables = {name: value for name, value in os.environ.items() if "SPARK" not in name}
         self._variables |= {"PATH": f"{programs}{os.pathsep}{os.environ['PATH']}", "SPARK_LOCAL_IP": "127.0.0.1"}
 
@@ -55,11 +52,6 @@ class Environment:
         uncompressed = "--config-settings-package=pyspark:--build-option=--compression=stored"  # as in the Makefile
         python = self.folder / "venv" / "bin" / "python"
         _tool("uv", "pip", "install", "--quiet", "--python", python, uncompressed, *arguments)
-
-    def pip_install(self, *requirements: str) -> None:
-        """Install as a user does: with the versions that pip chooses, not the locked ones."""
-        python = self.folder / "venv" / "bin" / "python"
-        _tool("pip", "--python", python, "install", "--quiet", "--no-compile", *requirements)
 
     def run(self, *command: str | Path, cwd: Path | None = None) -> str:
         """The output of a command, which must succeed."""

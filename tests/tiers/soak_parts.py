@@ -3,7 +3,6 @@
 It needs only the standard library, so that the parts can be listed before anything is installed.
 """
 
-_VERSIONS = "tests/spark/test_versions.py::test_other_versions"
 _ON_SPARK = "tests/simulation/test_spark.py::"
 
 PARTS = {
@@ -19,9 +18,7 @@ PARTS = {
     "spark-kills": ["tests/spark/streams/test_exactly_once.py"],
     # A lost shuffle file makes Spark drop its local executor, which ends the shared JVM ten minutes later.
     "spark-lost-stage": ["tests/spark/publishing/test_repeated_stage.py"],
-    "spark-3.5": [f"{_VERSIONS}[3.5]"],
-    "spark-4.0": [f"{_VERSIONS}[4.0]"],
-    "spark-newest": [f"{_VERSIONS}[newest]"],
+    "spark-newest": ["tests/spark/test_versions.py"],
     "wheel": ["tests/spark/test_submit.py", "tests/extras/"],
     "service": ["tests/service/", "tests/console/"],
     "service-kills": [

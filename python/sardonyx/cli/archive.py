@@ -16,7 +16,7 @@ from sardonyx.cli import common
 def _version(_context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, int]:
     if text is None:
         return sys.version_info[:2]
-    major, example = ("2", "2.28") if parameter.name == "glibc" else ("3", "3.12")
+    major, example = ("2", "2.28") if parameter.name == "glibc" else ("3", "3.15")
     if (found := re.fullmatch(rf"{major}\.([0-9]{{1,2}})(\.[0-9]+)?", text.strip())) is None:
         raise click.BadParameter(f"{text!r} is not a version such as {example}")
     return int(major), int(found[1])
@@ -36,7 +36,7 @@ def _version(_context: click.Context, parameter: click.Parameter, text: str | No
     "--python",
     metavar="VERSION",
     callback=_version,
-    help="The executors' version of Python, such as 3.12.  [default: that of this command]",
+    help="The executors' version of Python, such as 3.15.  [default: that of this command]",
 )
 @click.option(
     "--glibc",
@@ -51,7 +51,7 @@ def _version(_context: click.Context, parameter: click.Parameter, text: str | No
     "requirements",
     metavar="REQUIREMENT",
     multiple=True,
-    help="Another package, or the version of a dependency, such as pandas==2.1.4. May be repeated.",
+    help="Another package, or the version of a dependency, such as pandas==3.1.2. May be repeated.",
 )
 def archive(
     wheel_file: Path, output: Path, python: tuple[int, int], glibc: tuple[int, int], requirements: tuple[str, ...]
@@ -64,7 +64,7 @@ def archive(
     \b
     Examples:
       sardonyx archive dist/sardonyx-*.whl
-      sardonyx archive dist/sardonyx-*.whl --python 3.12 --with pandas==2.1.4 -o libraries.tar.gz
+      sardonyx archive dist/sardonyx-*.whl --python 3.15 --with pandas==3.1.2 -o libraries.tar.gz
     """
     from sardonyx.spark.archive import Wheel, write_archive
 

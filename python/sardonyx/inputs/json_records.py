@@ -48,9 +48,8 @@ def _content(line_break: bytes) -> re.Pattern[bytes]:
     """What stands before the next bracket. It includes shallow arrays and objects, which saves steps in Python."""
     flat = pattern = rb'[^"{}\[\]\n]++|' + _STRING + b"|" + line_break
     for _ in range(4):
-        pattern = flat + rb"|[{\[](?>" + pattern + rb")*+[}\]]"
-    # Before Python 3.11.5, a possessive repeat keeps what its failed round has read, unless that round is atomic.
-    return re.compile(rb"(?>" + pattern + rb")*+")
+        pattern = flat + rb"|[{\[](?:" + pattern + rb")*+[}\]]"
+    return re.compile(rb"(?:" + pattern + rb")*+")
 
 
 _CONTENT, _CONTENT_OF_LINE = _content(rb"\n"), _content(rb"\n(?=[^{\[])")

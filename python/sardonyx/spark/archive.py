@@ -19,7 +19,7 @@ __all__ = ["Wheel", "write_archive"]
 
 Version = tuple[int, int]
 
-_OLDEST_PYTHON = (3, 11)
+_OLDEST_PYTHON = (3, 15)
 _WHEEL = re.compile(r"sardonyx-(?P<version>[^-]+)-(?:\d[^-]*-)?[^-]+-[^-]+-(?P<platforms>[^-]+)\.whl")
 _MANYLINUX = re.compile(r"manylinux_2_(?P<glibc>\d+)_(?P<machine>\w+)")
 _OLD_TAGS = {17: "manylinux2014", 12: "manylinux2010", 5: "manylinux1"}
@@ -40,7 +40,7 @@ class Wheel:
         if (name := _WHEEL.fullmatch(path.name)) is None:
             raise SettingsError(
                 f"{path} is not named like a wheel of Sardonyx, such as "
-                "sardonyx-0.4.0-cp311-abi3-manylinux_2_17_x86_64.whl; pip needs the name that the wheel was built with"
+                "sardonyx-0.8.0-cp315-abi3-manylinux_2_17_x86_64.whl; pip needs the name that the wheel was built with"
             )
         return cls(path, name["version"], tuple(name["platforms"].split(".")))
 

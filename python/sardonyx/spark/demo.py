@@ -16,7 +16,6 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import JoinSettings
 from sardonyx.spark import dead_letter_rows, join, match_counts, matcher, notification_rows, prepare
-from sardonyx.spark.portability import to_arrow
 
 __all__ = ["SENT", "Matched", "has_results", "match_alerts", "run"]
 
@@ -91,4 +90,4 @@ def run(spark: SparkSession, data: Path, results: Path) -> Matched:
         DeadLetter(row.kind, row.message, row.alert, row.subscription_id, row.line, row.column)
         for row in dead_letter_rows(matched).collect()
     ]
-    return Matched(counts.get, to_arrow(found).to_pylist(), [*subscriptions.refused, *letters])
+    return Matched(counts.get, found.toArrow().to_pylist(), [*subscriptions.refused, *letters])

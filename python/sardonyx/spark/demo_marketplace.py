@@ -12,7 +12,7 @@ from pyspark.sql.types import BinaryType, StringType, StructType, TimestampType
 
 from sardonyx.model import Document, Subscription
 from sardonyx.spark import join, matcher, notification_rows, prepare
-from sardonyx.spark.portability import from_arrow, to_arrow
+from sardonyx.spark.portability import from_arrow
 
 _SCHEMA = StructType().add("document_id", StringType()).add("payload", BinaryType()).add("timestamp", TimestampType())
 
@@ -28,7 +28,7 @@ class MarketplaceJobs:
     def match(self, documents: Sequence[Document]) -> list[dict[str, Any]]:
         """The notifications of filters and transformations."""
         matched = self._frame(documents).select("document_id", self._matches)
-        return list(to_arrow(notification_rows(matched)).to_pylist())
+        return list(notification_rows(matched).toArrow().to_pylist())
 
     def join(self, documents: Sequence[Document], until: datetime) -> list[dict[str, Any]]:
         """The notifications of joins, including the deadlines up to `until`."""
@@ -41,7 +41,7 @@ class MarketplaceJobs:
             until=until,
             joins_on="driver",
         )
-        return list(to_arrow(joined.where("error IS NULL")).to_pylist())
+        return list(joined.where("error IS NULL").toArrow().to_pylist())
 
     def _frame(self, documents: Sequence[Document]) -> DataFrame:
         columns = {name: [getattr(document, name) for document in documents] for name in _SCHEMA.names}

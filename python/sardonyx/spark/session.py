@@ -20,7 +20,7 @@ from pyspark.sql import SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.jvm.sessions import launched_settings
-from sardonyx.spark.portability import SPARK, is_connect, is_local, require_java, uses_connect
+from sardonyx.spark.portability import is_connect, is_local, require_java, uses_connect
 from sardonyx.system.platforms import require_posix
 
 __all__ = ["BATCH_SIZES", "SETTINGS", "local_session"]
@@ -37,12 +37,10 @@ BATCH_SIZES: dict[str, tuple[str, str]] = {
     ),
     "spark.sql.execution.arrow.pythonUDF.columnarInput.enabled": (
         "false",
-        "Spark 4.2 would call Python for each small vector, and collect 10,000 result rows in one, whatever their size",
+        "Spark would call Python for each small vector, and collect 10,000 result rows in one, whatever their size",
     ),
 }
 """The limits on the documents that a task holds at once, with the reason. They apply to clusters too."""
-if SPARK < (4, 0):
-    BATCH_SIZES["spark.sql.execution.arrow.maxRecordsPerBatch"] = ("256", "this Spark has no limit in bytes")
 
 SETTINGS: Mapping[str, tuple[str, str]] = {
     "spark.ui.enabled": ("false", "no web server for a local run"),
@@ -110,11 +108,10 @@ def local_session(
 
     Otherwise the session is local: `cores` is the number of parallel tasks, `driver_memory` the memory of the
     whole JVM, and `settings` override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
-    Every session that it starts reads Parquet and ORC in small batches, unless you have set their sizes. From
-    Spark 4.1 on, it also uses Unix sockets to its Python workers: on a cluster, and in a local session that it
-    launches on Linux. `settings` and `spark-submit` can turn them off.
-    A JVM that it starts exits if it runs out of memory. Without a Java that this Spark runs on, it raises
-    `MissingExtraError`.
+    Every session that it starts reads Parquet and ORC in small batches, unless you have set their sizes.
+    It also uses Unix sockets to its Python workers: on a cluster, and in a local session that it launches on
+    Linux. `settings` and `spark-submit` can turn them off.
+    A JVM that it starts exits if it runs out of memory. Without Java 25 or later, it raises `MissingExtraError`.
     Not thread-safe: environment variables are set while the JVM starts.
     """
     settings = dict(settings or {})
@@ -196,7 +193,7 @@ def _unix_sockets(configuration: Mapping[str, str]) -> dict[str, str]:
     is_local_master = configuration.get("spark.master", "local").partition("[")[0] == "local"
     if is_local_master and configuration.get("spark.python.daemon.module") != _DAEMON:
         return {}
-    if SPARK < (4, 1) or not os.access(_SOCKET_FOLDER, os.W_OK):
+    if not os.access(_SOCKET_FOLDER, os.W_OK):
         return {}
     folder = _SOCKET_FOLDER
     if is_local_master:  # Spark protects Unix sockets only by their permissions

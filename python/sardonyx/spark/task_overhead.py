@@ -1,4 +1,4 @@
-"""Avoiding CPU time that a reused Python worker spends around every task (about 0.3 s) and every batch."""
+"""Avoiding CPU time that a reused Python worker spends around every task and every batch."""
 
 from __future__ import annotations
 
@@ -6,19 +6,14 @@ import ctypes
 import gc
 import os
 import platform
-import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
-from zipimport import zipimporter
 
 from pyspark import TaskContext
 
 __all__ = ["reduce_task_overhead", "reusing_batch_memory"]
-
-_SPARK_ARCHIVE = re.compile(r"pyspark\.zip|py4j-.*\.zip|.*\.jar")
-"""Spark also puts each jar of `spark.jars.packages` on the workers' path."""
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_MMAP_MAX = -1, -3, -4
 """Parameters of glibc's `mallopt`."""
@@ -30,14 +25,8 @@ _AFTERWARDS = {_M_MMAP_MAX: 65_536, _M_MMAP_THRESHOLD: 32 * 2**20, _M_TRIM_THRES
 
 def reduce_task_overhead() -> None:
     """Make the next tasks of this worker cheaper. Does nothing outside a task."""
-    if TaskContext.get() is None:
-        return
-    # PySpark calls `importlib.invalidate_caches` before each task. Before Python 3.13, that reads the directory of an
-    # archive again for each package imported from it. Spark's archives and jars never change; users' archives may.
-    for importer in list(sys.path_importer_cache.values()):
-        if isinstance(importer, zipimporter) and _SPARK_ARCHIVE.fullmatch(os.path.basename(importer.archive)):
-            vars(importer)["invalidate_caches"] = lambda: None
-    _freeze_imports(len(sys.modules))
+    if TaskContext.get() is not None:
+        _freeze_imports(len(sys.modules))
 
 
 @cache

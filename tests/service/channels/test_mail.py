@@ -4,7 +4,6 @@ import asyncio
 import email
 import email.policy
 import smtplib
-import sys
 
 import apprise
 import lxml.html
@@ -97,7 +96,7 @@ def test_a_mail_is_accepted_although_the_server_hangs_up_afterwards(mailbox):
     ("options", "reason"),
     [
         ("to=ana@example.org&pgp=sign", "pgpprv="),
-        ("to=ana@example.org&pgp=encrypt", "pgppub=" if sys.version_info < (3, 13) else "install PGPy"),
+        ("to=ana@example.org&pgp=encrypt", "pgppub="),
         ("to=x", "no valid"),
     ],
 )
@@ -107,7 +106,6 @@ def test_nothing_is_sent_without_a_key_or_a_recipient(mailbox, options, reason):
     assert reason in outcome.text
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 13), reason="PGPy needs the module imghdr")
 @pytest.mark.filterwarnings("ignore:::pgpy")
 @pytest.mark.parametrize(
     "options", ["sign&pgpprv={private}", "encrypt&pgppub={public}", "sign&pgpprv={private}&pgppub={public}"]

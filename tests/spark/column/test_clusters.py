@@ -13,7 +13,6 @@ import pytest
 
 from sardonyx.cli import codes
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.portability import SPARK
 from tests.spark.spark_support import drop
 from tests.support.servers import spark_connect
 
@@ -288,7 +287,6 @@ def test_results_and_fields_on_connect(spark, tmp_path, server):
 
 
 @pytest.mark.spark
-@pytest.mark.skipif(SPARK < (4, 1), reason="Declarative Pipelines came with Spark 4.1")
 def test_a_declarative_pipeline(tmp_path, server, warehouse):
     drop(tmp_path / "tables", "tables.py", TABLES)
     libraries = [{"glob": {"include": "tables/**"}}]

@@ -1,4 +1,4 @@
-"""Typed fields in the column and in the SQL function. Only what Spark 3.5 and Spark Connect offer is used here."""
+"""Typed fields in the column and in the SQL function. Only what Spark Connect offers is used here."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from sardonyx.spark import dead_letter_rows, field_reader, match_counts, matcher
 from sardonyx.spark.column import unanalysed
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import MatchTask
-from sardonyx.spark.portability import SPARK, is_connect
+from sardonyx.spark.portability import is_connect
 from sardonyx.spark.schemas import MATCHES
 from tests.support import business_tables, field_oracle
 from tests.support.shared_data import needs_data
@@ -124,7 +124,6 @@ def test_a_view_with_a_field_reader_reads_one_partition_and_parses_once(spark, t
     assert calls.count("pythonUDF") == 1
 
 
-@pytest.mark.skipif(SPARK < (4, 1), reason="Declarative Pipelines came with Spark 4.1")
 def test_rows_are_the_same_where_no_schema_can_be_read(orders, monkeypatch):
     failing = Subscription("failing", "/order[xs:integer(customer) > 1]", "xpath3")
     matches = matcher([*SUBSCRIPTIONS, failing])

@@ -14,7 +14,6 @@ from sardonyx import Document, JoinSettings, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.spark import match_each_batch, publish_each_batch
-from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.publishing.each_batch import PublishEachBatch
 from sardonyx.spark.publishing.rows import messages_of
 from tests.service.conftest import client_of, make
@@ -94,7 +93,7 @@ def test_named_columns_keep_their_id_and_stream_and_get_the_time_of_the_record(s
     records = records_of(spark, [case("a", headers={"document-id": "ignored", "stream": "ignored"}, key=b"ignored")])
     publish = PublishEachBatch(Mock(), Mock(), ("value", "offset", None), 1)
     with patch("sardonyx.spark.publishing.each_batch.Execution"):  # as in a stream
-        (rows,) = to_arrow(publish._rows(records)).to_batches()
+        (rows,) = publish._rows(records).toArrow().to_batches()
         assert publish._rows(records.select("value", "offset", "timestamp")).columns == ["payload", "name"]
     (message,) = messages_of(rows, MessageReader("shop"))
     assert (message.document_id, message.stream, message.timestamp) == ("0", None, SENT)

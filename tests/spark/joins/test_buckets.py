@@ -23,7 +23,6 @@ from sardonyx.generations import pin, publish_generation
 from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.buckets.task import labels
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.streams.each_batch import EachBatch
 from tests.spark.spark_support import configured, drop
 from tests.support.drivers.join_buckets import Oracle, counted, table_of
@@ -31,13 +30,11 @@ from tests.support.generators.mixed_joins import SETTINGS, START, mixed_stream
 from tests.support.storage import mount
 
 SHIPPED = "/order[id->a] JOIN{a = b, 1 d} /ship[id->b]"
-needs_spark_4 = pytest.mark.skipif(SPARK < (4, 0), reason="streams join on the executors from Spark 4.0 on")
 
 
 @pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-@needs_spark_4
 @pytest.mark.parametrize(
     ("stream", "executor_dies", "driver_dies"),
     [((0, 4, 60), [1], [2]), ((5, 30, 80), [3, 11, 12, 25, "table"], [0, 12, 21])],
@@ -79,7 +76,6 @@ def test_mixed_joins_on_a_cluster_that_loses_executors_and_drivers(tmp_path, str
         assert counted(rows) == wanted[name], name
 
 
-@needs_spark_4
 def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, monkeypatch):
     drop(
         tmp_path,
@@ -119,7 +115,7 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, mo
     assert "joins keep 2 units" in described(reports[1])
 
 
-@pytest.mark.parametrize("joins_on", [pytest.param("executors", marks=needs_spark_4), "driver"])
+@pytest.mark.parametrize("joins_on", ["executors", "driver"])
 def test_a_stream_survives_new_joins_replays_and_null_timestamps(spark, tmp_path, joins_on):
     def documents(name, second, stream="S"):
         time = START + timedelta(seconds=second)
@@ -154,7 +150,6 @@ def test_a_stream_survives_new_joins_replays_and_null_timestamps(spark, tmp_path
     assert [rows.total() for rows in found] == [0, 2 * 5, 1, 20 + 2 * 15 + 2 * 20]
 
 
-@needs_spark_4
 @pytest.mark.parametrize(("document_id", "warns"), [("uuid()", True), ("string(value)", False)])
 def test_a_stream_with_random_values_gets_a_warning(spark, tmp_path, caplog, document_id, warns):
     publish_generation(Oracle(SETTINGS).broker, tmp_path / "g")

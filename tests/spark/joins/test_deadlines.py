@@ -22,7 +22,6 @@ from sardonyx.generations import publish_generation
 from sardonyx.model import to_microseconds
 from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.schemas import JOINED, JOINED_IN_FULL
 from tests.spark.joins.deadline_support import COLUMNS, SCHEMA, SETTINGS, collected
 from tests.spark.spark_support import configured, drop, wait_until
@@ -38,7 +37,6 @@ QUERIES = {
 }
 SUBSCRIPTIONS = [Subscription(name, query, "xscl") for name, query in QUERIES.items()]
 AN_HOUR_LATER_US = to_microseconds(START + timedelta(hours=1))
-EXECUTORS = pytest.param("executors", marks=pytest.mark.skipif(SPARK < (4, 0), reason="needs Spark 4.0"))
 
 
 def documents(name, ids, milliseconds):
@@ -92,7 +90,7 @@ def test_buckets_give_the_dead_letters_of_a_broker_for_values_that_are_no_number
     assert (found, found.total()) == (oracle.publish(twice), 2)
 
 
-@pytest.mark.parametrize("joins_on", [EXECUTORS, "driver"])
+@pytest.mark.parametrize("joins_on", ["executors", "driver"])
 def test_a_stream_fires_deadlines_without_documents_but_not_during_a_backlog(spark, tmp_path, joins_on):
     add_files(tmp_path / "in", ORDERS, SHIPS)
     (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS)
@@ -222,7 +220,7 @@ def test_a_single_run_reports_its_open_deadlines(spark, tmp_path):
 @pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("joins_on", [EXECUTORS, "driver"])
+@pytest.mark.parametrize("joins_on", ["executors", "driver"])
 def test_a_killed_driver_reports_each_absence_under_one_id_and_none_falsely(tmp_path, joins_on):
     """It dies with open deadlines, is down for longer than the window, and dies again while it writes the absences."""
     subscriptions = [Subscription("unshipped", QUERIES["unshipped"].replace("1 s", "5 s"), "xscl")]
@@ -268,8 +266,6 @@ def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tm
         finally:
             query.stop()
 
-    if joins_on == "executors" and SPARK < (4, 0):
-        pytest.skip("needs Spark 4.0")
     batches = [documents("order", [9], 60_000), ORDERS, SHIPS]
     add_files(tmp_path / "in", *batches)
     (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS)

@@ -19,7 +19,6 @@ from sardonyx.spark.joins import state_files
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.state import load_index
 from sardonyx.spark.joins.timing import UNTIMED
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.streams.checkpoint import RECORD
 from sardonyx.system.storage import LocalFolder
 from tests.spark.joins.join_support import LIMITS, Driver
@@ -181,8 +180,6 @@ def test_the_driver_replays_subscribers_with_optional_conditions(tmp_path, monke
 
 @pytest.mark.parametrize("joins_on", ["executors", "driver"])
 def test_workers_number_the_lists_as_the_state_does(spark, tmp_path, joins_on):
-    if joins_on == "executors" and SPARK < (4, 0):
-        pytest.skip("streams join on the executors from Spark 4.0 on")
     columns = {name: name for name in ("payload", "document_id", "stream")}
     options = {"timestamp": sf.timestamp_micros("timestamp"), "joins_on": joins_on, **columns}
     schema = "payload string, document_id string, stream string, timestamp long"

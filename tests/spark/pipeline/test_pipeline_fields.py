@@ -17,7 +17,6 @@ from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.jvm.hadoop import HadoopPath
-from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.sinks.messages import as_messages
 from sardonyx.spark.sinks.results import store_fields, stored_fields
 from tests.spark.spark_support import configured, drop
@@ -41,7 +40,7 @@ def settings(folder, sink=None, **more) -> PipelineSettings:
 
 def stored(spark, folder, *columns) -> list[tuple]:
     rows = read_results(spark, folder / "out").select("document_id", "subscription_id", "error.kind", *columns)
-    return sorted((tuple(row.values()) for row in to_arrow(rows).to_pylist()), key=lambda row: str(row[:3]))
+    return sorted((tuple(row.values()) for row in rows.toArrow().to_pylist()), key=lambda row: str(row[:3]))
 
 
 @pytest.mark.parametrize("sink", [{"format": "json"}, {"by_outcome": True}])

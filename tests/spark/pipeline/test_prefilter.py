@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import json
 import threading
 from datetime import UTC, datetime
 from pathlib import Path
@@ -216,11 +217,16 @@ class Reporter(ProgressReporter):
         self.committed.append(until)
 
 
-def query_after(batch_id: int, end: int, latest: int) -> Any:
+def query_with(batch_id: int, moment: str, source: dict[str, Any]) -> Any:
+    progress = {"batchId": batch_id, "timestamp": moment, "sources": [source]}
+    return SimpleNamespace(lastProgress=SimpleNamespace(json=json.dumps(progress)))
+
+
+def query_after(batch_id: int, end: int, latest: int | None) -> Any:
     offsets = {"startOffset": 0, "endOffset": end, "latestOffset": latest}
-    source = {name: {"all": {"0": offset}} for name, offset in offsets.items()}
+    source = {name: None if offset is None else {"all": {"0": offset}} for name, offset in offsets.items()}
     moment = f"2026-01-01T00:00:0{batch_id}.000Z"
-    return SimpleNamespace(lastProgress={"batchId": batch_id, "timestamp": moment, "sources": [source]})
+    return query_with(batch_id, moment, source)
 
 
 @pytest.mark.parametrize(
@@ -262,7 +268,7 @@ def delta_after(batch_id: int, second: int, start: int, end: int) -> Any:
     first, last = ({"reservoirVersion": each, "index": -1, "isStartingVersion": False} for each in (start, end))
     source = {"startOffset": first, "endOffset": last, "latestOffset": None}
     moment = datetime.fromtimestamp(second, UTC).isoformat()
-    return SimpleNamespace(lastProgress={"batchId": batch_id, "timestamp": moment, "sources": [source]})
+    return query_with(batch_id, moment, source)
 
 
 def test_a_source_that_hides_its_backlog_reports_only_empty_triggers_and_warns_if_it_has_none(
@@ -327,8 +333,7 @@ def test_a_replayed_batch_does_not_prove_that_available_now_has_read_kafka(tmp_p
     with reporter.starting():
         assert conf == {IDLE_INTERVAL: "0"}
     (tmp_path / "offsets").rename(tmp_path / "commits")
-    (replayed := query_after(0, 5, 5)).lastProgress["sources"][0]["latestOffset"] = None
-    reporter.finish(replayed)
+    reporter.finish(query_after(0, 5, None))
     assert not reporter.committed
     reporter.finish(query_after(1, 5, 5))
     assert len(reporter.committed) == 1

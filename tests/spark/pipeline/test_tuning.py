@@ -11,7 +11,6 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, run_pipeline
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.settings.tuning import tuning
 from sardonyx.spark.sources.files import FileSource
 from tests.spark.spark_support import configured, drop, orders
@@ -29,7 +28,7 @@ def test_many_small_files_take_one_job_and_give_few_files(spark, tmp_path, monke
     scheduler, seen, read = spark.sparkContext._jsc.sc().dagScheduler(), [], FileSource.map
 
     def all_settings():
-        return sorted(spark._jsparkSession.conf().getAll().mkString("\0").split("\0"))  # Spark 3.5 has no conf.getAll
+        return spark.conf.getAll
 
     def watched(files, listing, *more):
         seen.append((listing.sparkSession.conf.get(ARROW_BYTES), all_settings()))
@@ -84,7 +83,6 @@ def test_spark_connect_is_refused_with_a_remedy():
 @pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-@pytest.mark.skipif(SPARK < (4, 0), reason="Spark 3.5 has no API mode")
 def test_the_api_mode_connect_is_refused_with_a_remedy(tmp_path):
     drop(tmp_path, "s.txt", "/order\n")
     drop(tmp_path, "p.yaml", "spark: {spark.connect.grpc.binding.address: 127.0.0.1}\n")

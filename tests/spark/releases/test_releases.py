@@ -15,7 +15,6 @@ from sardonyx import Document
 from sardonyx.broker import open_broker
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.portability import SPARK
 from tests.releases.archives import extract
 from tests.releases.writers import spark_deadlines, spark_files, spark_pins
 from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, files_with_paths, put
@@ -26,11 +25,7 @@ LATER = [f"<{name}><sku>{sku}</sku></{name}>" for name in ("ship", "bill") for s
 COLUMNS = ("document_id", "subscription_id", "notification_id", "result")
 
 
-STATE_STORE = pytest.mark.skipif(SPARK < (4, 1), reason="an older Spark cannot read the state store")
-BUCKETS = pytest.param("9a070ee/buckets", marks=STATE_STORE)
-
-
-@pytest.fixture(params=["3cc8c1a/spark", "f61aa92/spark", "9a070ee/driver", BUCKETS, "30c70b4/driver"])
+@pytest.fixture(params=["3cc8c1a/spark", "f61aa92/spark", "9a070ee/driver", "9a070ee/buckets", "30c70b4/driver"])
 def folder(request, tmp_path):
     if (archive := FIXTURES / request.param / "run.tar.xz").exists():
         extract(archive, tmp_path)
@@ -100,7 +95,7 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
     assert contents(folder / "out") == before
 
 
-@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
 @pytest.mark.parametrize(
     ("release", "version"),
     [
@@ -124,7 +119,7 @@ def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_
     assert results == json.loads((fixture / "expected.json").read_text())["results"]
 
 
-@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=[STATE_STORE, pytest.mark.soak])])
+@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=pytest.mark.soak)])
 def test_a_checkpoint_that_two_releases_have_written_continues(spark, tmp_path, joins_on):
     """Release 30c70b4 has continued the stream of cc5db0b, whose joins keep their layout beside a new join."""
     extract(FIXTURES / "30c70b4" / "spark" / f"upgraded-{joins_on}.tar.xz", tmp_path)
@@ -133,7 +128,7 @@ def test_a_checkpoint_that_two_releases_have_written_continues(spark, tmp_path, 
     assert results == json.loads((FIXTURES / "cc5db0b" / "spark" / "expected.json").read_text())["results"]
 
 
-@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
 def test_a_stream_with_a_table_of_subscriptions_repeats_no_alarm(spark, tmp_path, joins_on):
     """Its uncommitted batch keeps the pinned subscriptions. The documents of the last minute are then sent again."""
     fixture = FIXTURES / "30c70b4" / "pins"

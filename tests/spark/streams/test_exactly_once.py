@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 pytest.importorskip("pyspark")
-from tests.spark.spark_support import drop, needs_delta_lake, orders
+from tests.spark.spark_support import drop, orders
 from tests.support.servers import kafka
 
 pytestmark = pytest.mark.spark
@@ -30,7 +30,7 @@ builder = SparkSession.builder.master("local[2]").config("spark.ui.enabled", "fa
 """
 DELTA = """
 builder = (
-    builder.config("spark.jars.packages", "io.delta:delta-spark_4.1_2.13:4.4.1")
+    builder.config("spark.jars.packages", "io.delta:delta-spark_4.3_2.13:4.5.0")
     .config("spark.sql.extensions", "io.delta.sql.DeltaSparkSessionExtension")
     .config("spark.databricks.delta.snapshotPartitions", "2")
     .config("spark.sql.catalog.spark_catalog", "org.apache.spark.sql.delta.catalog.DeltaCatalog")
@@ -105,7 +105,6 @@ def _expected() -> list[tuple[str, str]]:
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-@needs_delta_lake
 def test_delta_lake_has_every_notification_once(tmp_path):
     _killed_and_finished(tmp_path, DELTA)
     program = START + DELTA + READ

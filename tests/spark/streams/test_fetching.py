@@ -62,10 +62,8 @@ def test_a_small_batch_takes_few_jobs_and_leaves_no_cache(spark, is_adaptive, jo
     assert set(spark.sparkContext._jsc.getPersistentRDDs()) <= cached_before
 
 
-@pytest.mark.parametrize("way", ["arrow", "Spark 3.5", "Spark Connect"])
+@pytest.mark.parametrize("way", ["arrow", "Spark Connect"])
 def test_strings_binaries_and_nulls(spark, monkeypatch, way):
-    if way == "Spark 3.5":
-        monkeypatch.setattr(fetching, "SPARK", (3, 5))
     monkeypatch.setattr(fetching, "is_connect", lambda _: way == "Spark Connect")
     rows = spark.sql("SELECT * FROM VALUES ('é', X'ff00'), (NULL, X''), (string(X'61ff'), NULL) AS rows(KEY, Value)")
     expected = [("é".encode(), b"\xff\0"), (None, b""), ("a\ufffd".encode(), None)]

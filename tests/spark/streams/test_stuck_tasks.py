@@ -14,7 +14,6 @@ import pytest
 pytest.importorskip("pyspark")
 
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.streams import stuck_tasks
 from tests.spark.spark_support import drop, pairs, wait_until
 
@@ -84,12 +83,11 @@ def test_the_limit_follows_slow_jobs_and_not_stuck_ones(monkeypatch, caplog):
     assert len(repetitions(caplog)) == 4
 
 
-def test_a_session_of_sardonyx_uses_unix_sockets_where_spark_has_them(spark):
+def test_a_session_of_sardonyx_uses_unix_sockets_on_linux(spark):
     in_worker = spark.sparkContext.parallelize([0], 1).map(lambda _: os.environ.get("PYTHON_UNIX_DOMAIN_ENABLED", ""))
-    assert (in_worker.first().lower() == "true") == (SPARK >= (4, 1) and sys.platform == "linux")
+    assert (in_worker.first().lower() == "true") == (sys.platform == "linux")
 
 
-@pytest.mark.skipif(SPARK < (4, 1), reason="this Spark has no Unix sockets")
 def test_a_worker_whose_unix_socket_is_closed_ends_without_a_traceback():
     variables = {"PYTHON_UNIX_DOMAIN_ENABLED": "true", "PYTHON_WORKER_FACTORY_SOCK_DIR": "/tmp"}
     variables["PYTHON_DAEMON_KILL_WORKER_ON_FLUSH_FAILURE"] = "1"

@@ -1,9 +1,13 @@
-"""Checks of subscriptions in Delta Lake and Iceberg, whose jars need a JVM of their own. It prints each that passes."""
+"""Checks of subscriptions in Delta Lake and Iceberg, whose jars need a JVM of their own.
+
+The argument is `delta` or `iceberg`. It prints each check that passes.
+"""
 
 from __future__ import annotations
 
 import logging
 import shutil
+import sys
 import warnings
 from logging.handlers import BufferingHandler
 from pathlib import Path
@@ -15,15 +19,18 @@ from sardonyx.cli import main
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.spark import local_session, match_each_batch, matcher, notification_rows, read, read_results
 from sardonyx.spark.streams.followed import FollowedSubscriptions
-from sardonyx.spark.subscriptions import tables
 from tests.spark.spark_support import drop, orders, pairs
 
 SETTINGS = {
-    "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
-    "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
-    "spark.databricks.delta.snapshotPartitions": "1",
-    "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog",
-    "spark.sql.catalog.lake.type": "hadoop",
+    "delta": {
+        "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
+        "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
+        "spark.databricks.delta.snapshotPartitions": "1",
+    },
+    "iceberg": {
+        "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog",
+        "spark.sql.catalog.lake.type": "hadoop",
+    },
 }
 
 
@@ -92,13 +99,13 @@ def a_delta_table_that_is_replaced_or_changes_while_it_is_read(spark, folder: Pa
     (folder / "other").rename(table)
 
     def read_and_change(rows):
-        tables.to_arrow = to_arrow
+        type(cached).toArrow = to_arrow
         found = to_arrow(rows)
         _rules(spark, "c").write.save(str(table), "delta", "append")
         return found
 
-    to_arrow = tables.to_arrow
-    tables.to_arrow = read_and_change
+    to_arrow = type(cached).toArrow
+    type(cached).toArrow = read_and_change
     assert in_force(streams[0]) == "ab"
     _expect(spark, streams, "abc")
     cached.unpersist()
@@ -164,22 +171,25 @@ def iceberg_is_followed_by_its_snapshots(spark, folder: Path) -> None:
     _expect(spark, streams, "abcd")
 
 
-CHECKS = (
-    delta_is_followed_by_its_version,
-    a_delta_table_that_is_replaced_or_changes_while_it_is_read,
-    every_entry_point_reads_a_delta_folder_as_its_table,
-    a_stream_continues_when_its_folder_becomes_a_delta_table,
-    files_beside_a_table_are_not_lost,
-    iceberg_is_followed_by_its_snapshots,
-)
+CHECKS = {
+    "delta": [
+        delta_is_followed_by_its_version,
+        a_delta_table_that_is_replaced_or_changes_while_it_is_read,
+        every_entry_point_reads_a_delta_folder_as_its_table,
+        a_stream_continues_when_its_folder_becomes_a_delta_table,
+        files_beside_a_table_are_not_lost,
+    ],
+    "iceberg": [iceberg_is_followed_by_its_snapshots],
+}
 
 if __name__ == "__main__":
-    session = local_session(settings=SETTINGS)
+    (lake,) = sys.argv[1:]
+    session = local_session(settings=SETTINGS[lake])
     warnings.simplefilter("error", UserWarning)
     logged = BufferingHandler(1000)
     logged.setLevel(logging.WARNING)
     logging.getLogger("sardonyx").addHandler(logged)
-    for check in CHECKS:
+    for check in CHECKS[lake]:
         check(session, Path(check.__name__).absolute())
         unexpected = [record.getMessage() for record in logged.buffer]
         assert not unexpected, unexpected

@@ -14,8 +14,7 @@ from sardonyx import Limits
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.spark import matcher
 from sardonyx.spark.streams.followed import FollowedSubscriptions
-from sardonyx.spark.subscriptions import tables
-from tests.spark.spark_support import configured, drop, needs_delta_lake
+from tests.spark.spark_support import configured, drop
 from tests.spark.subscriptions.lake_job import CHECKS, in_force, jobs_of_a_poll
 from tests.support.maven import jars
 from tests.support.storage import MemoryFileSystem, mount
@@ -46,13 +45,13 @@ def test_files_of_spark_are_polled_without_a_job_and_no_change_is_missed(spark, 
     assert cached.count() == 1
 
     def read_and_change(rows):
-        monkeypatch.setattr(tables, "to_arrow", read)
+        monkeypatch.setattr(type(cached), "toArrow", read)
         table = read(rows)
         (folder / first).unlink()
         return table
 
-    read = tables.to_arrow
-    monkeypatch.setattr(tables, "to_arrow", read_and_change)
+    read = type(cached).toArrow
+    monkeypatch.setattr(type(cached), "toArrow", read_and_change)
     write_part(folder, part_name(), "b")
     assert [in_force(followed), in_force(followed), jobs_of_a_poll(spark, followed)] == ["ab", "b", 0]
     cached.unpersist()
@@ -117,14 +116,20 @@ def test_the_logs_of_remote_folders_are_read(tmp_path, monkeypatch):
 
 @pytest.mark.spark
 @pytest.mark.soak
-@needs_delta_lake
-def test_tables_of_delta_lake_and_iceberg(tmp_path, repository):
-    modules = [
-        ("io.delta", "delta-spark_4.1_2.13", "4.4.1"),
-        ("org.apache.iceberg", "iceberg-spark-runtime-4.1_2.13", "1.12.0"),
-    ]
-    connectors = [str(jar) for module in modules for jar in jars("-".join(module[1:]), module).glob("*.jar")]
+def test_tables_of_delta_lake(tmp_path, repository):
+    check_lake("delta", ("io.delta", "delta-spark_4.3_2.13", "4.5.0"), tmp_path, repository)
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+def test_tables_of_iceberg(tmp_path, repository):
+    """Iceberg has no runtime for Spark 4.3, so this uses its newest one."""
+    check_lake("iceberg", ("org.apache.iceberg", "iceberg-spark-runtime-4.1_2.13", "1.12.0"), tmp_path, repository)
+
+
+def check_lake(lake, module, folder, repository):
+    connectors = [str(jar) for jar in jars("-".join(module[1:]), module).glob("*.jar")]
     environment = os.environ | {"SPARK_DIST_CLASSPATH": os.pathsep.join(connectors), "PYTHONPATH": str(repository)}
-    command = [sys.executable, "-m", "tests.spark.subscriptions.lake_job"]
-    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
-    assert done.stdout.split() == [check.__name__ for check in CHECKS], done.stderr[-5000:]
+    command = [sys.executable, "-m", "tests.spark.subscriptions.lake_job", lake]
+    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
+    assert done.stdout.split() == [check.__name__ for check in CHECKS[lake]], done.stderr[-5000:]

@@ -78,8 +78,7 @@ class Servers:
             (inner,) = (each for each in jar.namelist() if each.endswith(".txz"))
             # As a stream, the archive is decompressed once; otherwise once more for its list of members.
             with jar.open(inner) as packed, tarfile.open(fileobj=packed, mode="r|xz") as archive:
-                archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # absent before Python 3.11.4
-                archive.extractall(self.folder / "unpacking")
+                archive.extractall(self.folder / "unpacking", filter="tar")
         (self.folder / "unpacking").rename(self.folder / "programs")
         self.folder.chmod(0o755)
 

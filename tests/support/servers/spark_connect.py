@@ -18,7 +18,7 @@ from tests.support.loopback import LOG_VARIABLE
 from tests.support.maven import CACHE
 from tests.support.servers.kafka import free_port
 
-CLIENT = "pyspark-client==4.1.3"
+CLIENT = f"pyspark-client=={pyspark.__version__}"
 
 
 def thin_client() -> Path:

@@ -18,7 +18,7 @@ from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.functions import as_column
 from sardonyx.spark.column.population import given_limits
 from sardonyx.spark.column.task import ColumnTask, FieldTask, WrappedTask
-from sardonyx.spark.column.udf import column_function, sql_function
+from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.worker import IndexReference
 
 __all__ = ["FieldReader", "field_reader"]
@@ -39,7 +39,7 @@ def field_reader(
     Unless you cache the column, Spark parses a document twice if you filter or join by one of its members, use `inline`
     rather than `inline_outer`, or call the function both inside and beside `inline_outer`.
 
-    No setting of the session is changed. From Spark 4.0 on, the column is faster if you set
+    No setting of the session is changed. The column is faster if you set
     `spark.sql.execution.arrow.maxBytesPerBatch` to `4m`, as `local_session` does.
 
         read_order = field_reader({"total": ("/order/total", "decimal(12,2)")})
@@ -86,7 +86,7 @@ class FieldReader:
             spark.sql("SELECT sum(read_order(payload).fields.total) FROM orders")
         """
         session = spark or SparkSession.active()
-        session.udf.register(name, sql_function(self._logging(session), is_deterministic=True))
+        session.udf.register(name, column_function(self._logging(session), is_deterministic=True))
 
     def _logging(self, spark: SparkSession) -> ColumnTask:
         return WrappedTask(logging_on_driver(self._task, spark), self._task.kind)

@@ -31,7 +31,7 @@ from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import input_streams, warn_without_stream
 from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
 from sardonyx.spark.column.times import time_columns
-from sardonyx.spark.column.udf import column_function, sql_function
+from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.schemas import MATCHES, REASON
 
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
@@ -60,7 +60,7 @@ def matcher(
     do not create a matcher for each batch. Filters with `sx:lookup` are refused: read the values as fields instead, and
     join the notifications with your table.
 
-    No setting of the session is changed. From Spark 4.0 on, the column is faster if you set
+    No setting of the session is changed. The column is faster if you set
     `spark.sql.execution.arrow.maxBytesPerBatch` to `4m`, as `local_session` does.
 
         matches = matcher("subscriptions.yaml")
@@ -189,7 +189,7 @@ class Matcher:
         """
         session = spark or SparkSession.active()
         task = self._task(session, None, given_fields(fields), findings=None)
-        session.udf.register(name, sql_function(self._logging(task, session)))
+        session.udf.register(name, column_function(self._logging(task, session)))
 
 
 def as_column(given: str | Column | None) -> Column:

@@ -22,7 +22,7 @@ from sardonyx.generations import Generation
 from sardonyx.settings import Limits
 from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.sessions import is_stopped
-from sardonyx.spark.portability import add_file, is_connect
+from sardonyx.spark.portability import is_connect
 from sardonyx.spark.worker import IndexReference
 from sardonyx.system.storage.copies import TemporaryPath
 
@@ -75,7 +75,7 @@ class ShippedIndex:
                 return replace(self._reference, broadcast=broadcast)
             name, sent = self._reference.file, _SENT.setdefault(session, set())
             if name not in sent:
-                add_file(session, str(_SERVED.setdefault(name, self._file) if is_classic else self._file))
+                session.addArtifacts(str(_SERVED.setdefault(name, self._file) if is_classic else self._file), file=True)
                 sent.add(name)
         return self._reference
 

@@ -8,10 +8,10 @@ from functools import lru_cache
 
 from pyspark.sql import Column
 from pyspark.sql import functions as sf
+from pyspark.sql.types import TimestampType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.given_times import in_zone, is_local, parse_given_time
-from sardonyx.spark.portability import try_timestamp
 from sardonyx.system.time_zones import time_zone
 
 __all__ = ["read_time", "time_columns", "zone_of_session"]
@@ -37,7 +37,7 @@ def time_columns(time: Column, zone: Column | None = None, session_zone: str | N
     if zone is not None:
         is_for_task |= zone.isNotNull() & (kind != "timestamp") & text.rlike(_LOCAL_TIME)
         task_zone = sf.coalesce(zone, task_zone)
-    time_us = sf.when(~is_for_task, sf.unix_micros(try_timestamp(time)))
+    time_us = sf.when(~is_for_task, sf.unix_micros(time.try_cast(TimestampType())))
     return time_us, sf.when(time_us.isNull(), sf.concat(task_zone, sf.lit(" "), text))
 
 

@@ -14,27 +14,12 @@ from pyspark.sql import functions as sf
 
 from sardonyx.spark.column.task import ColumnTask
 from sardonyx.spark.interpreters import for_workers
-from sardonyx.spark.portability import HAS_ARROW_UDF
 
-__all__ = ["column_function", "sql_function"]
+__all__ = ["column_function"]
 
 
 def column_function(task: ColumnTask, *, is_deterministic: bool = False) -> Any:
-    """A function from columns to a column. They may be binary, string, int, bigint or boolean."""
-    if HAS_ARROW_UDF:
-        return sql_function(task, is_deterministic=is_deterministic)
-    from sardonyx.spark.pandas_bridge import lossless_udf
-
-    return lossless_udf(task, task.kind, is_deterministic)
-
-
-def sql_function(task: ColumnTask, *, is_deterministic: bool = False) -> Any:
-    """A UDF for `spark.udf.register`."""
-    if not HAS_ARROW_UDF:
-        from sardonyx.spark.pandas_bridge import plain_udf
-
-        return plain_udf(task, task.kind, is_deterministic)
-
+    """A UDF for DataFrames and `spark.udf.register`. Its columns may be binary, string, int, bigint or boolean."""
     run = for_workers(task)
 
     # Spark reads from the annotations what it shall hand over, and shows the name in its plans.

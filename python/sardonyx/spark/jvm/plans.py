@@ -7,7 +7,6 @@ from typing import Any, NamedTuple
 from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.jvm.access import items, java_class, private
-from sardonyx.spark.portability import SPARK
 
 __all__ = ["FileReading", "file_readings", "in_session", "is_random", "options_of", "readings_in", "relisted"]
 
@@ -30,8 +29,8 @@ class FileReading(NamedTuple):
 @private("running a pipeline's plan in a copy of the session")
 def in_session(spark: SparkSession, frame: DataFrame) -> DataFrame:
     """A DataFrame that another session has analysed, to be run by this one."""
-    name = "org.apache.spark.sql.classic.Dataset" if SPARK >= (4, 0) else "org.apache.spark.sql.Dataset"
-    return DataFrame(java_class(spark, name).ofRows(spark._jsparkSession, _analysed(frame)), spark)
+    dataset = java_class(spark, "org.apache.spark.sql.classic.Dataset")
+    return DataFrame(dataset.ofRows(spark._jsparkSession, _analysed(frame)), spark)
 
 
 @private("listing the files of a DataFrame again")

@@ -19,7 +19,6 @@ from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.pipeline.advice import DocumentAdvice
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.schemas import FILE_PATH, arrow_type, field_types
 from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.sinks.changes import definitions
@@ -40,8 +39,7 @@ __all__ = ["TableLoader"]
 
 _PACKED = StructType().add("name", "string").add("content", "binary")
 """Rows of a table as a message of Arrow. The last row of a task has no name, and holds its counts and tables."""
-_MESSAGE_BYTES = 4 * 1024 * 1024 if SPARK >= (4, 0) else 128 * 1024
-"""Spark 3.5 collects hundreds of messages in one batch for a worker, whatever their size."""
+_MESSAGE_BYTES = 4 * 1024 * 1024
 _LOG = logging.getLogger("sardonyx")
 
 

@@ -34,17 +34,11 @@ _LISTING_TASKS = "spark.sql.sources.parallelPartitionDiscovery.parallelism"
 _LEAST_LISTING_TASKS = 32
 """A cluster with dynamic allocation may have no executors yet."""
 
-_EARLY_DATES = {
-    f"spark.sql.{name}RebaseModeInWrite": "CORRECTED" for name in ("parquet.datetime", "parquet.int96", "avro.datetime")
-}
-"""The default from Spark 4.0 on. Before, a field with a date such as 0001-01-01 would fail its batch on every retry."""
-
 
 def tuning(spark: SparkSession, settings: PipelineSettings, *, has_local_documents: bool = False) -> dict[str, str]:
     """Values for the settings that `spark` leaves at their defaults; `PipelineSettings.spark` overrides them."""
     context = spark.sparkContext
     wanted = {
-        **_EARLY_DATES,
         **{name: value for name, (value, _) in BATCH_SIZES.items()},
         _OPEN_COST: str(_LOCAL_DOCUMENT_BYTES if has_local_documents else _FILE_BYTES),
         # A micro-batch gets the status of each of its files again, by default in up to 10,000 tasks.

@@ -16,7 +16,6 @@ from pyspark.sql.types import ArrayType, DataType, DecimalType, StructField, Str
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.declarations import Field, as_list, each_field
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.settings import PipelineSettings
 from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS, LinkedTables
 
@@ -30,7 +29,7 @@ _WIDER_TYPES = {
 }
 _INTEGER_DIGITS = {"tinyint": 10, "smallint": 10, "int": 10, "bigint": 20}
 """The digits that Spark's Parquet reader demands of a decimal for each integer type."""
-_WIDENING_FORMATS = ("json", "orc", "parquet") if SPARK >= (4, 0) else ("json",)
+_WIDENING_FORMATS = ("json", "orc", "parquet")
 _MOST_DIGITS = 38
 
 _Properties = dict[str, Any]

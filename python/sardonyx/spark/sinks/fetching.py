@@ -16,7 +16,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import BinaryType, NullType, StringType, StructField
 
 from sardonyx.spark.job_descriptions import described
-from sardonyx.spark.portability import SPARK, is_connect
+from sardonyx.spark.portability import is_connect
 
 __all__ = ["Spool", "fetched"]
 
@@ -89,7 +89,7 @@ def _as_binary(field: StructField) -> Column:
 
 
 def _as_bytes(content: Any) -> Any:
-    """Before Spark 4.1, a row has a `bytearray` for a binary column, which the producer does not accept."""
+    """With `spark.sql.execution.pyspark.binaryAsBytes` off, rows hold a `bytearray`, which the producer refuses."""
     if isinstance(content, str):
         return content.encode()
     return bytes(content) if isinstance(content, bytearray) else content
@@ -155,11 +155,6 @@ def _ranges(measured: DataFrame, bound: int) -> list[DataFrame]:
 
 def _fetch(rows: DataFrame, spool: Spool) -> int:
     """Append rows with one job that has no Python task. Returns their digest."""
-    selected = rows.select("key", "value", "digest")
-    if SPARK >= (4, 0):
-        keys, values, digests = (column.to_pylist() for column in selected.toArrow().columns)
-    else:
-        collected = selected.collect()
-        keys, values, digests = ([_as_bytes(row[number]) for row in collected] for number in range(3))
+    keys, values, digests = (column.to_pylist() for column in rows.select("key", "value", "digest").toArrow().columns)
     spool.append(keys, values)
     return reduce(operator.xor, digests, 0)

@@ -56,7 +56,7 @@ from sardonyx.spark.joins.state_files import oldest_batch
 from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.sessions import start_callback_server
-from sardonyx.spark.portability import SCALA, Py4JError, require_classic, to_arrow
+from sardonyx.spark.portability import Py4JError, require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.sinks.kafka import checkpoint_id
 from sardonyx.spark.sites.batch_limits import BatchLimits
@@ -91,7 +91,7 @@ _STRANGERS = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError.ILLEGAL_GENERATION, Kafka
 """What Kafka says if `group.instance.id` names a worker that is there."""
 
 CONNECTOR = {
-    "spark.jars.packages": f"org.apache.spark:spark-sql-kafka-0-10_{SCALA}:{pyspark.__version__}",
+    "spark.jars.packages": f"org.apache.spark:spark-sql-kafka-0-10_2.13:{pyspark.__version__}",
     # PySpark has them already.
     "spark.jars.excludes": "org.apache.hadoop:hadoop-client-runtime,org.apache.hadoop:hadoop-client-api",
     # `AT_ONCE_BYTES` bounds results. A batch that failed for their size would be repeated forever.
@@ -400,7 +400,7 @@ class SparkRunner:
             while True:
                 task = self._task(ends, has_joins=has_joins)
                 route = logging_on_driver(task.records, self._spark) if task.limits.repair else task.records
-                routed, sizes, *earliest = to_arrow(batch.mapInArrow(for_workers(route), ROUTED)).columns
+                routed, sizes, *earliest = batch.mapInArrow(for_workers(route), ROUTED).toArrow().columns
                 self._confirm_inputs()
                 streams, times_us = (pc.list_flatten(each).to_pylist() for each in earliest)
                 self._input_progress.note_documents(zip(streams, times_us, strict=True))
@@ -465,7 +465,7 @@ class SparkRunner:
             index = ShippedIndex(generation, self.settings.limits, transient=True)
         documents = batch.mapInArrow(for_workers(task.documents), DOCUMENT_COLUMNS)
         joined = self._joins.joined(documents, batch_id, index, self._join_columns, timing)
-        rows = to_arrow(only_of_joins(joined)).to_pylist() if self._joins.has_rows else []
+        rows = only_of_joins(joined).toArrow().to_pylist() if self._joins.has_rows else []
         needed = oldest_batch(self._home)
         unpin(self._home, batch_id if needed is None else needed)
         return [_record(row) for row in rows]

@@ -12,7 +12,7 @@ from urllib.parse import unquote
 import pyarrow as pa
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
-from pyspark.sql.types import BinaryType, IntegralType, StringType, StructType
+from pyspark.sql.types import BinaryType, IntegralType, StringType, StructType, TimestampType
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
@@ -24,7 +24,7 @@ from sardonyx.spark.accumulators import collector
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.jvm.hadoop import AUTHORITY, HadoopPath, without_authority
 from sardonyx.spark.jvm.plans import in_session
-from sardonyx.spark.portability import from_arrow, try_timestamp
+from sardonyx.spark.portability import from_arrow
 from sardonyx.spark.schemas import FILE_PATH
 from sardonyx.spark.settings import PipelineSettings, SourceSettings
 from sardonyx.spark.settings.tuning import source_session
@@ -308,7 +308,7 @@ def for_fields(reader: FileReader, fields: Fields | None) -> FileReader:
 def _in_session_zone(documents: DataFrame) -> DataFrame:
     """Give timestamps without a zone that of the private session; joins would read them in the caller's."""
     given = sf.col("timestamp")
-    instant = try_timestamp(given)
+    instant = given.try_cast(TimestampType())
     if isinstance(documents.schema["timestamp"].dataType, StringType):  # invalid text stays, to be reported
         instant = sf.coalesce(sf.date_format(instant, "yyyy-MM-dd HH:mm:ss.SSSSSSXXX"), given)
     return documents.withColumn("timestamp", instant)

@@ -20,7 +20,6 @@ from pyspark.sql.types import StructType
 
 from sardonyx.inputs.file_batches import escaped, row_count
 from sardonyx.inputs.files import Run
-from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.sources.chunks import chunk_rows, reassembled
 from sardonyx.spark.sources.frames import SplitFunction, map_in_workers, over_splits, size_hint
 from sardonyx.spark.sources.reader import Split, SplitReader
@@ -85,7 +84,7 @@ class FileSource:
         """The rows that a function makes of the splits of each task. If the source `cuts`, this call runs jobs."""
         if self.transport == "chunks":
             listing = chunk_rows(listing, self.path, self.options)
-        elif self.cuts and (files := to_arrow(listing).sort_by(self.path).combine_chunks().to_batches()):
+        elif self.cuts and (files := listing.toArrow().sort_by(self.path).combine_chunks().to_batches()):
             splits = [split._replace(listing=None) for split in self.splits(files)]
             for split in splits if self.reader.waits else ():
                 with suppress(OSError, ValueError):  # the file is remote, or its task reports it

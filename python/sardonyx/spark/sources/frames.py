@@ -1,4 +1,4 @@
-"""Running a plan on Spark, through interfaces that Spark 3.5 and Spark Connect have too."""
+"""Running a plan on Spark, through interfaces that Spark Connect has too."""
 
 from __future__ import annotations
 

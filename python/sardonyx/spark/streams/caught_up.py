@@ -74,6 +74,6 @@ def is_replay(progress: Mapping[str, Any]) -> bool:
 
 def last_progress(query: StreamingQuery) -> dict[str, Any] | None:
     """The JSON of a query's last `StreamingQueryProgress`."""
-    progress: Any = query.lastProgress
-    found: dict[str, Any] | None = json.loads(progress.json) if hasattr(progress, "json") else progress
+    progress = query.lastProgress
+    found: dict[str, Any] | None = None if progress is None else json.loads(progress.json)
     return found

@@ -1,6 +1,6 @@
 """Repeating the tasks of a stream whose Python worker has stopped, so that the stream does not wait forever.
 
-From Spark 4.1 on, `spark.python.worker.killOnIdleTimeout` has a similar purpose. It cannot replace this module: it
+Spark's `spark.python.worker.killOnIdleTimeout` has a similar purpose. It cannot replace this module: it
 sends SIGTERM, which does not end a suspended process, and it fails the job if a task is slower than its fixed limit.
 """
 

@@ -54,7 +54,7 @@ class Ticks:
 
     def beside(self, documents: DataFrame) -> DataFrame:
         """The same rows as `documents`, in a stream that also runs a batch for each tick."""
-        # Spark would prune a filter from the plan, and Spark 3.5 then reports no row counts for any source.
+        # Spark would prune a filter from the plan, and may then report no row counts for any source.
         nothing = self.rows().mapInArrow(for_workers(_no_rows), "value string")
         return documents.union(nothing.select(*(sf.lit(None).cast(field.dataType) for field in documents.schema)))
 

@@ -22,7 +22,7 @@ from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.hadoop import HadoopPath, is_glob
 from sardonyx.spark.jvm.plans import relisted
 from sardonyx.spark.jvm.table_versions import table_version
-from sardonyx.spark.portability import Py4JError, is_connect, to_arrow
+from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.subscriptions.source import Built, Source, writer_in
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
@@ -44,7 +44,7 @@ _BELOW_TABLE = re.compile(r"(?:/[^/]*=[^/]*)*/[^/]*$")
 def registered(version: object, subscriptions: Any, settings: BrokerSettings, defaults: Defaults | None) -> Built:
     """Index a DataFrame, classic or of Spark Connect, or anything that `Broker.register_many` takes."""
     broker = QuietBroker(settings)
-    rows = to_arrow(subscriptions) if hasattr(subscriptions, "sparkSession") else subscriptions
+    rows = subscriptions.toArrow() if hasattr(subscriptions, "sparkSession") else subscriptions
     report = broker.register_many(rows, defaults=defaults)
     return Built(version, broker, report.refused, report.warnings)
 
@@ -126,7 +126,7 @@ class TableSource(Source):
             # The version comes before the rows. If the table changes in between, the next poll has another version.
             version: object = _version(table)
             # Sorted, so that the same rows give the same index, however Spark scans them.
-            rows = to_arrow(self._hashed(table)).sort_by(_HASH)
+            rows = self._hashed(table).toArrow().sort_by(_HASH)
             path = self._path()
             is_listed = version is not None and path is not None and path.format in _FILE_FORMATS
             self._schema = table.schema if is_listed else None

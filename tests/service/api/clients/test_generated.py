@@ -41,7 +41,7 @@ def stub_server() -> web.AppRunner:
 @pytest.fixture
 def generators(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Environment:
     """A folder with both generators, and the programs that use their clients."""
-    node = conda.installed("Node", "nodejs", "24")
+    node = conda.installed("Node", "nodejs", "26")
     monkeypatch.setenv("PATH", f"{node / 'bin'}{os.pathsep}{os.environ['PATH']}")
     for name in ("package.json", "package-lock.json", "drive.py", "drive.ts"):
         shutil.copy(HERE / name, tmp_path)

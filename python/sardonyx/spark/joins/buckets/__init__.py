@@ -18,5 +18,5 @@ Rejected alternatives:
   bucket would be rewritten by every batch.
 - Stored timers and running totals would have to be rewritten in immutable segments, and a duplicate could not be taken
   out of them.
-- `applyInArrow` holds a whole bucket in memory, and Spark 3.5 lacks it.
+- `applyInArrow` holds a whole bucket in memory.
 """

@@ -1,4 +1,4 @@
-"""The stateful operator of a stream, whose keys are buckets. Needs Spark 4."""
+"""The stateful operator of a stream, whose keys are buckets."""
 
 from __future__ import annotations
 

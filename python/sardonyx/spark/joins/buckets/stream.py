@@ -46,7 +46,7 @@ from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.plans import is_random
 from sardonyx.spark.jvm.queries import import_state_protocol
 from sardonyx.spark.jvm.slot import Slot
-from sardonyx.spark.portability import SPARK, is_connect
+from sardonyx.spark.portability import is_connect
 from sardonyx.system.storage import Folder
 
 if TYPE_CHECKING:
@@ -220,10 +220,8 @@ def _warn_if_random(documents: DataFrame) -> None:
 
 def check_spark(spark: SparkSession, is_new: bool) -> None:
     """Raise `SettingsError` or `MissingExtraError` if this Spark cannot run a stream's joins on the executors."""
-    if SPARK < (4, 0) or is_connect(spark):
-        raise SettingsError('joins_on="executors" needs Spark 4.0 or later, without Spark Connect, for a stream')
-    if spark.version in ("4.0.0", "4.0.1"):  # some platforms have the fix under these numbers
-        _LOG.warning("Spark %s can fail on large join state (SPARK-53870): use the latest 4.0.x", spark.version)
+    if is_connect(spark):
+        raise SettingsError('joins_on="executors" needs a classic session for a stream, not one of Spark Connect')
     # A stream that has run takes the provider from its checkpoint.
     if is_new and "RocksDB" not in str(spark.conf.get(_PROVIDER)):
         raise SettingsError(f'joins_on="executors" needs RocksDB: set {_PROVIDER} to {STATE_STORE[_PROVIDER]}')

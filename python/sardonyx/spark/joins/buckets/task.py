@@ -34,7 +34,6 @@ from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scrat
 from sardonyx.spark.joins.frames import FLAT
 from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.joins.timing import Advance
-from sardonyx.spark.portability import SPARK
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
 
@@ -53,8 +52,8 @@ PARCEL, UNIQUE, REPEATED, REPORT, TICK = range(5)
 """Kinds of packet: witnesses for a bucket; joined rows; rows that another bucket may give too; counters, as JSON; and
 without content, that buckets are to run also without documents."""
 
-PACKET_BYTES = (1024 if SPARK >= (4, 1) else 64) * 1024
-"""Size at which a packet is sent. Older Sparks put 10,000 rows into one Arrow batch, whatever their size."""
+PACKET_BYTES = 1024 * 1024
+"""Size at which a packet is sent."""
 
 ROUTED_DOCUMENTS = 2048
 """Most documents in one call of the core."""

@@ -17,6 +17,8 @@ from sardonyx.errors import SettingsError
 
 __all__ = ["Content", "Envelope", "build_envelope"]
 
+_PGP_PACKAGES = "the packages PGPy and standard-imghdr"
+"""PGPy imports the module `imghdr`, which Python no longer has."""
 _UTF8 = Charset("utf-8")
 _UTF8.header_encoding = _UTF8.body_encoding = QP
 _CHAT_SUBJECT_CHARACTERS = 50
@@ -120,12 +122,12 @@ def _protect(body: Message, options: Any, subject: str, recipient: str) -> Messa
         attachment.add_header("Content-Disposition", "attachment", filename="signature.asc")
         body = MIMEMultipart("signed", None, [body, attachment], micalg=algorithm, protocol="application/pgp-signature")
     else:
-        raise SettingsError("the mail cannot be signed: that needs the package PGPy, and a private key in pgpprv=")
+        raise SettingsError(f"the mail cannot be signed: that needs {_PGP_PACKAGES}, and a private key in pgpprv=")
     if ciphertext := keys.encrypt(_serialise(body), recipient, autogen=False):
         parts = [_application_part("pgp-encrypted", "Version: 1"), _application_part("octet-stream", ciphertext)]
         body = MIMEMultipart("encrypted", None, parts, protocol="application/pgp-encrypted")
     elif must_encrypt:
-        raise SettingsError("the mail cannot be protected: PGP needs the package PGPy, and a public key in pgppub=")
+        raise SettingsError(f"the mail cannot be protected: PGP needs {_PGP_PACKAGES}, and a public key in pgppub=")
     if autocrypt := keys.autocrypt_header():
         body["Autocrypt"] = autocrypt
     return body
