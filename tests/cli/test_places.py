@@ -16,7 +16,7 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A working folder, and a Java that leaves a file if anything is run with it."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("JAVA_HOME", str(tmp_path))
-    install(tmp_path, f"""[ "$1" = -version ] && echo 'version "17"' || touch {tmp_path}/started""")
+    install(tmp_path, f"""[ "$1" = -version ] && echo 'version "25"' || touch {tmp_path}/started""")
     Path("in").mkdir()
     Path("in/a.xml").write_text("<a/>")
     Path("q.txt").write_text("/a\n")

@@ -241,7 +241,7 @@ def test_primes_stand_wherever_variables_do():
         "total": "SELECT <n>{$k'}</n> FROM /a[k->k'][v->v'] GROUP{k', 1 h} HAVING count(distinct v') > 1",
         "quoted": "/a[v = 2 and'x'] PUBLISH'out'",
     }
-    payloads = ["<a><k>k</k><v>1</v></a>", "<a><k>k</k><v>2</v></a>", "<a><k>j</k><v>3</v></a>", "<minute/>"]
+    payloads = [f"<a><k>{key}</k><v>{value}</v></a>" for value, key in enumerate("kkji", 1)]
     found = told(queries, payloads, "xscl")
     assert (found["pair"], list(found["quoted"])) == ({1: "<r>12</r>"}, [1])
     assert list(found["total"].values()) == ["<n>k</n>"]

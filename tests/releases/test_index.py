@@ -151,7 +151,9 @@ def test_an_outdated_layout_is_recovered_from_the_catalog_alone(folder: Path) ->
 
 def test_a_changed_layout_has_a_new_version(tmp_path: Path) -> None:
     def image(content: bytes) -> bytes:
-        return content[struct.unpack_from("<Q", content, HEADER_BYTES)[0] : trailer(content)[0]]
+        """Without the version of Unicode, which a loader compares by itself."""
+        sections = content[struct.unpack_from("<Q", content, HEADER_BYTES)[0] : trailer(content)[0]]
+        return sections[:8] + sections[16:]
 
     written.populated().save(tmp_path / "now.sdx")
     now = (tmp_path / "now.sdx").read_bytes()

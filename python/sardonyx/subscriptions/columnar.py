@@ -147,7 +147,7 @@ def _lengths(array: Any) -> Any:
     if pa.types.is_string_view(array.type) or pa.types.is_binary_view(array.type):
         # Arrow has no kernel for it. A view has four 32-bit words, the first of which is the length.
         words = pa.Array.from_buffers(pa.uint32(), 4 * len(array), [None, array.buffers()[1]])
-        return pc.list_element(pa.FixedSizeListArray.from_arrays(words, 4), 0)  # in PyArrow 18, `[::4]` needs NumPy
+        return pc.list_element(pa.FixedSizeListArray.from_arrays(words, 4), 0)
     return pc.binary_length(array.cast(pa.string()) if pa.types.is_primitive(array.type) else array)
 
 

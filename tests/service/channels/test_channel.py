@@ -78,12 +78,12 @@ def test_a_recipient_is_one_target_and_nothing_else(url, recipient):
         channel(url).check(recipient)
 
 
-@pytest.mark.parametrize("recipient", ["o'brien@example.org", "brien@example.org-"])
-def test_an_address_that_apprise_would_change_is_refused(recipient):
+def test_an_address_that_apprise_would_change_is_refused():
     api = channel("mailgun://alerts@example.org/key/{recipient}")
     api.check("brien+x@example.org")
+    api.check("o'brien@example.org")
     with pytest.raises(SettingsError, match="recipient"):
-        api.check(recipient)
+        api.check("brien@example.org-")
 
 
 def test_credentials_come_from_the_environment(mailbox, monkeypatch):

@@ -10,7 +10,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
-from os.path import commonprefix, isabs
+from itertools import takewhile
+from os.path import isabs
 
 from sardonyx.inputs.messages import Message
 from sardonyx.service.clock import Clock
@@ -200,7 +201,9 @@ class Supervisor:
 
 
 def _likeness(one: SourceKey, other: SourceKey) -> int:
-    return sum(len(commonprefix([one[0][::step], other[0][::step]])) for step in (1, -1))  # noqa: RUF071  also URLs
+    """How many characters the two names share at their starts and at their ends."""
+    ends = (map(str.__eq__, one[0][::step], other[0][::step], strict=False) for step in (1, -1))
+    return sum(sum(takewhile(bool, are_equal)) for are_equal in ends)
 
 
 def _of_stream(runners: Sequence[Runner], stream: str | None) -> Runner | None:

@@ -74,7 +74,6 @@ class FlatRows:
             yield pa.table([*rows.columns, *notifications.flatten()], [*rows.column_names, *_NOTIFICATION])
 
     def _error_rows(self, keys: pa.Table, errors: pa.StructArray) -> pa.RecordBatch:
-        # In PyArrow 18, `from_struct_array` ignores the length of a slice.
         reasons = pa.record_batch(errors.flatten(), schema=pa.schema(errors.type))
         columns = {name: keys[name].combine_chunks() for name in keys.column_names}
         columns[self.error_column] = structs(reasons, _ERROR)
