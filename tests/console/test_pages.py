@@ -71,8 +71,9 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Process]:
             profile = Profile.load(name)
             for sample in profile.samples():
                 publish(service, stream, sample, profile.sample(sample))
-        with pytest.raises(OSError, match="422"):
+        with pytest.raises(OSError, match="422") as refused:
             publish(service, "alerts", "broken", "<alert>\n <info>&nbsp;</info></alert>")
+        refused.value.close()
         fill_a_day(service, folder)
         yield service
 

@@ -602,7 +602,7 @@ def _upsert(
 ) -> tuple[list[str], bool]:
     """Write staged rows with distinct ids; `options` apply where they have none.
 
-    Returns the joins that lose their state, and whether the role may not ask for the replay that a new join needs.
+    Returns the joins that lose their state, and whether the role may not ask for a replay that a join needs.
     """
     table = table.select([*FIELDS, *(name for name in OPTIONS.names if table[name].null_count < table.num_rows)])
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
@@ -650,7 +650,8 @@ def _upsert(
     if may_rebuild(connection):
         join_rebuilds.start_from_stored(connection, replayed, is_service=policy.rebuilds_joins)
     connection.execute(sa.delete(incoming))
-    return restarted, bool(replayed) and not may_rebuild(connection)
+    needs_replay = replayed or (restarted and policy.replays_new_joins)
+    return restarted, bool(needs_replay) and not may_rebuild(connection)
 
 
 def _reword_joins(

@@ -1,7 +1,7 @@
 """Timestamp columns of text and of whole numbers are read as all other event times are."""
 
 import json
-from datetime import datetime
+from datetime import UTC, datetime
 
 import pytest
 
@@ -99,6 +99,14 @@ def test_every_notation_and_until_are_read_in_one_zone(spark: SparkSession, tmp_
             joined = join(spark.read.json(f"{tmp_path}/in"), tmp_path / "s.json", **columns, **options)
         found = sorted(map(tuple, joined.selectExpr("document_id", "unix_seconds(due)").collect()))
     assert found == [(name, datetime.fromisoformat(f"2026-05-04T09:05{offset}").timestamp()) for name in "0123"]
+
+
+def test_a_date_is_read_in_a_zone_that_only_java_knows(spark: SparkSession) -> None:
+    with configured(spark, {"spark.sql.session.timeZone": "PST"}):
+        frame = spark.sql("""SELECT 'on' AS id, '<on k="1"/>' AS xml, DATE '2026-05-04' AS at""")
+        columns = {"payload": "xml", "document_id": "id", "timestamp": "at"}
+        found = join(frame, [Subscription("j", UNANSWERED, "xscl")], **columns, until=datetime(2026, 5, 6, tzinfo=UTC))
+        assert found.toArrow()["due"].to_pylist() == [datetime(2026, 5, 4, 7, 5, tzinfo=UTC)]
 
 
 def test_a_zone_that_only_java_knows_fails_only_local_times() -> None:

@@ -34,7 +34,7 @@ from sardonyx.service.joins.timers import Timers
 from sardonyx.service.notices.notices import Notices
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store.db.failures import DATABASE_ERRORS
-from sardonyx.store.db.fence import fence_of
+from sardonyx.store.db.fence import DisplacedError, fence_of
 from sardonyx.store.details import Outage
 from sardonyx.store.joins import join_periods, join_rebuilds
 from sardonyx.store.refusals import around_refusals
@@ -131,7 +131,8 @@ class Joins:
         """Start counting time, once this process has claimed the store. The time since its last run was downtime."""
         self._save_tenant_joins()
         self._note_paused_joins()
-        join_periods.begin(self._population.store, self._population.broker.settings.joins)
+        with suppress(DisplacedError):  # a displaced service joins no further document
+            join_periods.begin(self._population.store, self._population.broker.settings.joins)
         self._read_order.notes.resume()
         undated = dict.fromkeys(self._population.streams.by_arrival, False)  # the last run may have had other clocks
         self._thread.call(partial(self._timekeeper.pauses.note_documents, undated))

@@ -32,8 +32,11 @@ def time_columns(time: Column, zone: Column | None = None, session_zone: str | N
     kind = sf.typeof(time)
     text = time.cast("string")
     # Spark would take every whole number for seconds, also 20260504 and milliseconds. The task reads those.
-    is_for_task = kind.isin("int", "bigint", "date") | ((kind == "string") & text.rlike(_DATE))
-    task_zone = sf.current_timezone() if session_zone is None else sf.lit(session_zone)
+    is_date = (kind == "date") | ((kind == "string") & text.rlike(_DATE))
+    is_for_task = kind.isin("int", "bigint") | is_date
+    # Spark knows the offset of a date also in a zone that only Java knows.
+    offset = sf.when(is_date, sf.date_format(time.try_cast(TimestampType()), "XXX"))
+    task_zone = sf.coalesce(offset, sf.current_timezone()) if session_zone is None else sf.lit(session_zone)
     if zone is not None:
         is_for_task |= zone.isNotNull() & (kind != "timestamp") & text.rlike(_LOCAL_TIME)
         task_zone = sf.coalesce(zone, task_zone)

@@ -70,7 +70,9 @@ pub(super) fn scan(
 fn explain<'t>(error: &AttrError, tag: &'t str, end: usize) -> (&'t str, usize, (usize, String)) {
     let at = end + tag.as_bytes()[end..].iter().take_while(|byte| is_space(**byte)).count();
     let rest = &tag[at..];
-    let name = &rest[..rest.bytes().position(|byte| byte == b'=' || is_space(byte)).unwrap_or(rest.len())];
+    // A leading `=` belongs to the faulty name.
+    let length = rest.bytes().skip(1).position(|byte| byte == b'=' || is_space(byte));
+    let name = &rest[..length.map_or(rest.len(), |length| length + 1)];
     let fault = match error {
         AttrError::ExpectedName(place) => (*place, "an attribute name expected before '='".into()),
         AttrError::ExpectedEq(place) => (*place, format!("'=' and a quoted value expected after '{name}'")),
