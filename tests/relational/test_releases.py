@@ -67,7 +67,7 @@ def old(request: pytest.FixtureRequest, tmp_path: Path) -> Database:
 NEW_COLUMNS = {
     "api_key": 2,
     "dead_letter": 4,
-    "document": 3,
+    "document": 2,
     "endpoint": 12,
     "former_subscription": 4,
     "notification": 1,
