@@ -211,3 +211,12 @@ def test_a_state_with_damaged_zones_is_refused(tmp_path):
     file.write_bytes(file.read_bytes()[:20])
     with pytest.raises(IndexFormatError, match="damaged"):
         broker.restore_state(file)
+
+
+@pytest.mark.parametrize("stream", ["desk", ""])
+def test_only_a_document_that_a_join_reads_needs_a_time(stream, caplog):
+    broker = Broker(timestamp="/*/@at")
+    broker.register("j", f"{stream}/ask[@id->a] FOLLOWED BY{{a = b, 1 h}} {stream}/reply[@id->b]", language="xscl")
+    assert (broker.publish("<weather/>", stream="weather").dead_letters, caplog.messages) == ((), [])
+    (letter,) = broker.publish("<ask id='1'/>", stream="desk").dead_letters
+    assert (letter.kind, "/*/@at selects nothing" in letter.message) == ("timestamp", True)

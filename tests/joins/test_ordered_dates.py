@@ -39,6 +39,8 @@ def joining(queries):
         ("2026-05-04T11:00:00+02:00", "2026-05-04T10:00:00Z", -1),
         ("2026-05-04T12:00+0200", "2026-05-04T10:00:00Z", 0),
         ("2026-05-04 09:00:00", "2026-05-04T09:00:00.5", -1),
+        ("20260505", "2026-05-07", -1),
+        ("20260507T1000Z", "2026-05-07T12:00:00+02:00", 0),
         ("09:00", "13:30:00", -1),
         ("9", "10", -1),
     ],
@@ -145,3 +147,9 @@ def test_a_busy_key_gives_the_pairs_of_brute_force(share_of_dates, operand):
     assert expected
     assert {(pair.subscription_id, *pair.documents) for pair in broker.publish_many(documents)} == expected
     assert broker.stats()["join_pairs"] < len(orders) * len(ships) / 2
+
+
+def test_a_busy_key_compares_dates_with_and_without_separators():
+    broker = joining({"j": PAIR.format("p < q")})
+    documents = [event("order", second, f"202605{1 + second % 28:02}") for second in range(280)]
+    assert len(broker.publish_many([*documents, event("ship", 280, "2026-05-04")])) == 30

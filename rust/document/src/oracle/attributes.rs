@@ -70,9 +70,15 @@ pub(super) fn scan(
 fn explain<'t>(error: &AttrError, tag: &'t str, end: usize) -> (&'t str, usize, (usize, String)) {
     let at = end + tag.as_bytes()[end..].iter().take_while(|byte| is_space(**byte)).count();
     let rest = &tag[at..];
-    // A leading `=` belongs to the faulty name.
-    let length = rest.bytes().skip(1).position(|byte| byte == b'=' || is_space(byte));
-    let name = &rest[..length.map_or(rest.len(), |length| length + 1)];
+    let name = match rest.strip_prefix('=') {
+        // The `=` begins a faulty name if a further `=` and a value follow.
+        Some(after) => {
+            let with_letter = format!("x{after}");
+            let attribute = Attributes::new(&with_letter, 0).next().and_then(Result::ok);
+            &rest[..attribute.map_or(0, |attribute| attribute.key.0.len())]
+        }
+        None => &rest[..rest.bytes().position(|byte| byte == b'=' || is_space(byte)).unwrap_or(rest.len())],
+    };
     let fault = match error {
         AttrError::ExpectedName(place) => (*place, "an attribute name expected before '='".into()),
         AttrError::ExpectedEq(place) => (*place, format!("'=' and a quoted value expected after '{name}'")),

@@ -94,6 +94,9 @@ impl<'a> ExtractedBatch<'a> {
             Err(error) => return self.unreadable.push((number, ExtractionError::Document(error))),
         };
         let mut time = event_time(given, declared, zone.as_ref());
+        if time.is_missing && witnesses.concerns_no_join() {
+            return;
+        }
         // Several times, or a path that was meant for the document, matter only if a join reads it.
         if let Some(fault) = time.fault.take().filter(|_| time.form.is_refused() || !witnesses.tuples.is_empty()) {
             self.unreadable.push((number, ExtractionError::Timestamp(fault)));

@@ -164,6 +164,10 @@ pub(crate) struct Remarks {
 }
 
 impl Witnesses<'_> {
+    pub(crate) fn concerns_no_join(&self) -> bool {
+        self.tuples.is_empty() && self.unsearched.is_empty() && self.doubts.is_empty() && self.root_paths.is_empty()
+    }
+
     pub(crate) fn into_owned(self) -> Witnesses<'static> {
         Witnesses {
             tuples: self.tuples.into_iter().map(Witness::into_owned).collect(),

@@ -21,16 +21,22 @@ pub(crate) struct EventTime {
     pub(crate) form: TimeForm,
     /// Why the time cannot be used. Unless the form is refused, that matters only if a join reads the document.
     pub(crate) fault: Option<String>,
+    /// Whether the document states no time at all, which matters only if a join reads it.
+    pub(crate) is_missing: bool,
 }
 
 impl EventTime {
     fn new(time: i64, form: TimeForm) -> EventTime {
-        EventTime { time, form, fault: None }
+        EventTime { time, form, fault: None, is_missing: false }
     }
 
     /// Its timestamp sorts the document first, before any deadline that it may have to mark.
     pub(crate) fn unreadable(fault: Option<String>) -> EventTime {
-        EventTime { time: *MOMENTS.start(), form: TimeForm::Unreadable, fault }
+        EventTime { time: *MOMENTS.start(), form: TimeForm::Unreadable, fault, is_missing: false }
+    }
+
+    pub(super) fn missing(fault: String) -> EventTime {
+        EventTime { is_missing: true, ..EventTime::unreadable(Some(fault)) }
     }
 
     /// Reads a text. A fault is a predicate about that text.
@@ -62,16 +68,15 @@ impl EventTime {
                 let is_plain_midnight = form == TimeForm::Local && local.form == TimeForm::Date;
                 let midnight = if zone.is_some() { TimeForm::Instant } else { TimeForm::Midnight };
                 let quoted = |fault| format!("the timestamp {} {fault}", format_local(time));
-                EventTime {
-                    time: local.time,
-                    form: if is_plain_midnight { midnight } else { local.form },
-                    fault: local.fault.map(quoted),
-                }
+                let form = if is_plain_midnight { midnight } else { local.form };
+                EventTime { fault: local.fault.map(quoted), ..EventTime::new(local.time, form) }
             }
             TimeForm::ZonedDate => EventTime::new(time, TimeForm::Date),
             TimeForm::Count => EventTime::count(time),
             TimeForm::Unreadable => EventTime::unreadable(None),
-            TimeForm::Misdirected => EventTime { time, form: TimeForm::Instant, fault: Some(MISDIRECTED.into()) },
+            TimeForm::Misdirected => {
+                EventTime { fault: Some(MISDIRECTED.into()), ..EventTime::new(time, TimeForm::Instant) }
+            }
             _ => EventTime::new(time, TimeForm::Instant),
         }
     }
@@ -86,7 +91,9 @@ impl EventTime {
         match zone.map_or(Ok(0), |zone| zone.offset_of(local, is_date)) {
             Ok(offset) if MOMENTS.contains(&(local - offset)) => EventTime::new(local - offset, form),
             Ok(_) => EventTime::unreadable(Some(TimeError::OutOfRange.to_string())),
-            Err(error) => EventTime { time: local - DAY_US, form: TimeForm::Unplaced, fault: Some(error.to_string()) },
+            Err(error) => {
+                EventTime { fault: Some(error.to_string()), ..EventTime::new(local - DAY_US, TimeForm::Unplaced) }
+            }
         }
     }
 

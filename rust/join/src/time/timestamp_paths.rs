@@ -91,6 +91,9 @@ impl TimestampPath {
             Ok(value) => value,
             Err(error) => return EventTime::unreadable(Some(error.to_string())),
         };
+        if matches!(&value, Value::Nodes(nodes) if nodes.is_empty()) {
+            return EventTime::missing(format!("{} selects nothing, so the document has no timestamp", self.text));
+        }
         let text = evaluator.to_text(&value);
         let mut first = EventTime::parse(&text, zone);
         if let Some(fault) = &mut first.fault {

@@ -48,7 +48,7 @@ pub struct IsoTime {
 }
 
 impl IsoTime {
-    /// Returns `None` unless the text is in the extended format of ISO 8601. A space may stand for the `T`.
+    /// Returns `None` unless the text is in ISO 8601, as `2026-05-04` and `20260504` are. A space may stand for the `T`.
     pub fn parse(text: &str) -> Option<IsoTime> {
         let text = text.trim_ascii();
         let (written, local, zoned) = match text.as_bytes() {
@@ -59,6 +59,12 @@ impl IsoTime {
             | [_, _, _, _, b'-', _, _, b'-', _, _, b'Z']
             | [_, _, _, _, b'-', _, _, b'-', _, _, b'+' | b'-', _, _, b':', _, _] => {
                 (parse_written(text.get(..DATE_LENGTH)?), Notation::Date, Notation::Date)
+            }
+            digits @ [_, _, _, _, _, _, _, _] if digits.iter().all(u8::is_ascii_digit) => {
+                (parse_written(text), Notation::Date, Notation::Date)
+            }
+            [_, _, _, _, _, _, _, _, b'T', ..] if text.as_bytes()[..8].iter().all(u8::is_ascii_digit) => {
+                (parse_written(text), Notation::LocalDateTime, Notation::ZonedDateTime)
             }
             [_, _, b':', ..] => {
                 (parse_written(&format!("1970-01-01T{text}")), Notation::LocalTime, Notation::ZonedTime)

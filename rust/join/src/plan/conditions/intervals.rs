@@ -13,6 +13,8 @@ const MAX_EXACT: f64 = (1_u64 << 52) as f64;
 /// Dates and times that are three days apart are in the order of their instants, whatever their zones and notations.
 const NOTATION_MARGIN_US: f64 = 3.0 * 86_400e6;
 const TIMES_OF_DAY: u8 = 1 << Notation::LocalTime as u8 | 1 << Notation::ZonedTime as u8;
+/// The bit of dates such as 20260504, whose interval encloses their numbers and not their instants.
+const NUMERIC_DATES: u8 = 1 << 7;
 
 /// Encloses a set of values. If none is ordered, `min` is greater than `max`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -72,6 +74,7 @@ impl Interval {
         };
         Interval {
             has_non_integer: text.trim().parse::<i64>().is_err(),
+            notations: if IsoTime::parse(text).is_some() { NUMERIC_DATES } else { 0 },
             types: bit(AtomicType::Double),
             ..Interval::of(to_number(text)).union(Interval::of(number))
         }
@@ -188,6 +191,8 @@ impl Interval {
         let notations = self.notations | other.notations;
         let margin = match notations {
             _ if self.notations == 0 || other.notations == 0 => return false,
+            NUMERIC_DATES => return false,
+            _ if notations & NUMERIC_DATES != 0 => return true,
             _ if notations.is_power_of_two() => 0.0,
             _ if notations & TIMES_OF_DAY == 0 => NOTATION_MARGIN_US,
             _ => return true,
