@@ -1,5 +1,6 @@
 """Only the streams that a join reads move its time. A join that names none reads those in which its paths occur."""
 
+import random
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -137,3 +138,53 @@ def test_a_join_without_documents_keeps_no_state_of_another_alive():
     for minute in range(0, 1000, 100):
         broker.publish(event("order", minute, "shop"))
     assert broker.joins.stats()["join_state_units"] == 1
+
+
+KINDS = [
+    "/order{n}[id->a] JOIN{{a = b, 9 min}} /ship{n}[id->b]",
+    "/order{n}[id->a] NOT FOLLOWED BY{{a = b, 9 min}} /ship{n}[id->b]",
+    "/order{n}[id->a] NEXT{{a = b, 9 min}} /ship{n}[id->b]",
+    "/order{n}[id->a] NEXT{{a = b, 9 min}} /ship{n}[id->b] NOT FOLLOWED BY{{a = c, 9 min}} /bill{n}[id->c]",
+    "/order{n}[id->a] GROUP{{a, 9 min}} HAVING count() >= 2",
+]
+
+
+@pytest.mark.parametrize("query", KINDS)
+def test_a_document_costs_nothing_for_stream_sets_that_have_nothing_to_do(query):
+    def steps(count):
+        broker = broker_of(*(query.format(n=n) for n in range(count)))
+        broker.publish_many([event(f"{name}{n}", 0, "shop") for name in ("order", "ship") for n in range(count)])
+        documents = [event(f"order{n % count}", n / 10, "shop", key=n) for n in range(1, 400)]
+        broker.publish_many(documents[:200])
+        before = broker.joins.stats()["join_time_steps"]
+        broker.publish_many(documents[200:])
+        return broker.joins.stats()["join_time_steps"] - before
+
+    assert steps(60) <= 2 * steps(1)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_stream_sets_that_move_together_notify_and_expire_as_they_do_alone(seed):
+    silence = "/order{n}[id->a] NOT FOLLOWED BY{{a = b, 4 min}} /order{n}[id->b]"
+    queries = [query.format(n=n) for n, query in enumerate([*KINDS, KINDS[0] + " QUIET{{a, 5 min}}", silence])]
+    together = [broker_of(*queries)]
+    alone = [broker_of(query) for query in queries]
+    rng = random.Random(seed)
+
+    def outcome(brokers, document):
+        found = [each for broker in brokers for each in broker.publish(document)]
+        stats = [broker.joins.stats() for broker in brokers]
+        counts = ("join_state_units", "join_deadlines", "join_state_quiet_periods")
+        sums = [sum(each[count] for each in stats) for count in counts]
+        return sorted((each.subscription_id, each.documents, str(each.uncertainty)) for each in found), sums
+
+    for number in range(250):
+        name = rng.choice(["order", "order", "ship", "bill"])
+        stream = "depot" if seed % 2 and name == "ship" else "shop"
+        minute = number / 3 - rng.choice([0, 0, 0.5, 3.25])
+        document = event(f"{name}{rng.randrange(len(queries))}", minute, stream, key=rng.randrange(2))
+        if number % 50 in (0, 10):
+            progress = [] if number % 50 else [InputProgress("shop", to_microseconds(at(minute)))]
+            for broker in together + alone:
+                broker.joins.report_progress(progress)
+        assert outcome(together, document) == outcome(alone, document)

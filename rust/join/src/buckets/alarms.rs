@@ -241,7 +241,10 @@ impl Shard {
         }
         for (_, notification) in &outcome.notifications {
             let Some(set) = set_of(&notification.subscription_id).and_then(|id| watermarks.set(id)) else { continue };
-            if set.target().is_none_or(|target| notification.content.time >= watermarks.settled_at(set, target)) {
+            if watermarks
+                .target(set)
+                .is_none_or(|target| notification.content.time >= watermarks.settled_at(set, target))
+            {
                 self.record_emitted(notification.notification_id, set.id, notification.content.time);
             }
         }
@@ -406,7 +409,7 @@ impl Engine {
 
     pub(super) fn load_possible_losses(&mut self) {
         let shard = shard_of(&mut self.state.partition);
-        let used = self.state.watermarks.sets().iter().filter(|set| set.clock().is_some());
+        let used = self.state.watermarks.sets().iter().filter(|set| self.state.watermarks.clock_of(set).is_some());
         let done = used.map(|set| shard.alarms.done(set.id)).min().unwrap_or(i64::MIN);
         let live =
             shard.notes(NoteKind::PossibleLoss, POSSIBLE_LOSSES_KEY).filter(|record| record::expiry(record) >= done);

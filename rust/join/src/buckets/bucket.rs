@@ -171,7 +171,7 @@ impl Bucket {
         engine.state.seen.newest_since = Some((plan.version, plan.newest_since));
         engine.state.watermarks.refuse_passed_times(plan.population());
         let after = watermarks_after(&engine.state, plan.population(), &clocks, table_end);
-        advances.retain(|(set, clock, _)| after.set(*set).and_then(StreamSetTime::clock) == Some(*clock));
+        advances.retain(|(set, clock, _)| after.set(*set).and_then(|set| after.clock_of(set)) == Some(*clock));
         pending.sort_unstable();
         for run in pending.chunk_by_mut(|a, b| a.0 == b.0) {
             run.sort_by_cached_key(|(_, offset)| ParcelEntry::read(&mut Reader::new(&bytes[*offset..])).ok());
@@ -400,7 +400,7 @@ impl Bucket {
             FiringScope::Advance { time, .. } => Some(time),
             FiringScope::Targets => {
                 let arrived = watermarks.lagging().map(|(_, lag)| Some(lag.arrived_until));
-                watermarks.moving().map(StreamSetTime::target).chain(arrived).max().flatten()
+                watermarks.moving().map(|set| watermarks.target(set)).chain(arrived).max().flatten()
             }
         };
         shard_of(partition).record_outcome(&mut outcome, watermarks, end.unwrap_or(i64::MIN));
@@ -577,7 +577,8 @@ impl Bucket {
             next.entry(set.id).and_modify(|due| *due = first_undated(*due).min(due.saturating_add(lag.length)));
         }
         summary.next_deadline = next.values().copied().min();
-        let times = |set: &StreamSetTime| (set.id, set.clock(), next.get(&set.id).copied(), after.lateness_of(set));
+        let times =
+            |set: &StreamSetTime| (set.id, after.clock_of(set), next.get(&set.id).copied(), after.lateness_of(set));
         summary.stream_sets = after.sets().iter().map(times).collect();
         summary.loaded = shard.loaded.len() as u64;
         if !is_serial {
@@ -607,7 +608,7 @@ fn watermarks_after(
     }
     after.end_lags(population, Some(state.settings.hold_timeout_us));
     after.choose_targets();
-    after.commit(|_, _| None);
+    after.commit(i64::MAX, |_, _| None);
     after
 }
 

@@ -57,7 +57,7 @@ impl Retention {
             }
             watermarks.own_origins(set).for_each(|origin| lower(&mut by_origin, origin.id(), from));
             // A stream set that has had no document has no record.
-            lowest = lowest.into_iter().chain(set.clock().map(|_| from)).min();
+            lowest = lowest.into_iter().chain(watermarks.clock_of(set).map(|_| from)).min();
         }
         let unread = watermarks.clock().map_or(i64::MIN, |clock| watermarks.minus_lateness(clock));
         let (highest, fired) = (watermarks.highest(), fired.map(|fired| (fired.rung, fired.mark)));

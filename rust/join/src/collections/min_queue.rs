@@ -21,6 +21,11 @@ impl<T: Ord> MinQueue<T> {
         }
     }
 
+    #[inline]
+    pub(crate) fn first(&self) -> Option<&T> {
+        self.sorted.front().into_iter().chain(self.others.peek().map(|Reverse(item)| item)).min()
+    }
+
     /// Removes the smallest item if it passes `is_due`.
     #[inline]
     pub(crate) fn pop_if(&mut self, is_due: impl Fn(&T) -> bool) -> Option<T> {

@@ -40,10 +40,11 @@ impl Engine {
     /// Moves the watermarks to their targets, and frees what they have passed. The timers before the targets must have
     /// fired.
     pub(crate) fn move_watermarks(&mut self, population: &Population) {
-        let moved = self
-            .state
-            .watermarks
-            .commit(|watermarks, set| self.absences.open_from(&self.state.timers, watermarks, set));
+        self.schedule_expiries();
+        let State { watermarks, timers, .. } = &mut self.state;
+        let moved = watermarks.commit(self.absences.earliest_open(timers), |watermarks, set| {
+            self.absences.open_from(timers, watermarks, set)
+        });
         for slot in moved.streams.iter().copied() {
             self.state.seen.expire(slot, self.state.watermarks.remembered_from(slot));
             self.expire_tuples(population, slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
@@ -74,12 +75,27 @@ impl Engine {
         }
         let has_losses = !self.state.possible_losses.is_empty() || !self.state.lost_measures.is_empty();
         if has_losses
-            && !moved.sets.is_empty()
+            && moved.has_moved
             && let Some(watermark) = self.state.watermarks.lowest()
         {
             let decided = self.decided_until(None, watermark);
             self.state.possible_losses.expire(decided);
             self.state.lost_measures.expire(decided);
+        }
+    }
+
+    /// Tells the watermarks when state expires, so that they list only the stream sets and slots that need a visit.
+    #[inline]
+    fn schedule_expiries(&mut self) {
+        let State { watermarks, expiry, missed, .. } = &mut self.state;
+        expiry.announced.drain(..).for_each(|(slot, time)| watermarks.expect_tuple_expiry(slot, time));
+        let [watches, silences] = self.absences.watches.announced_expiries();
+        let [bursts, timelines] = self.quiet.announced_expiries();
+        let series = self.totals.announced_expiries();
+        for announced in [watches, silences, bursts, timelines, series, missed.announced_expiries()] {
+            while let Some((set, time)) = announced.pop() {
+                watermarks.expect_expiry(set, time);
+            }
         }
     }
 

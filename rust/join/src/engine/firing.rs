@@ -12,6 +12,7 @@ use crate::operators::absences::silences::SilenceBatch;
 use crate::operators::timer_output::TimerOutput;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
+use crate::state::State;
 use crate::state::results::query_result::{PendingResult, Uncertainty};
 use crate::state::results::reported_absence::ReportedAbsence;
 use crate::time::mixed::Lag;
@@ -191,8 +192,8 @@ impl Engine {
                 // Only a stream set that has a timer before its target counts: there may be many whose time is far
                 // behind.
                 let targets = self.state.watermarks.moving().filter_map(|set| {
-                    let target = set.target().max(self.needed_downstream(set)).filter(|target| first.due <= *target)?;
-                    self.state.timers.first_of(set.id).filter(|timer| timer.due <= target).map(|_| target)
+                    let target = self.state.watermarks.target(set).max(self.needed_downstream(set));
+                    target.filter(|target| first.due <= *target && self.has_timer_in_convoy(set, *target))
                 });
                 targets.max()?
             }
@@ -212,12 +213,24 @@ impl Engine {
         best.map(|(due, _)| due)
     }
 
+    /// Whether a stream set that moves together with `set` has a timer up to `time`. Either the due timers or those
+    /// stream sets tell that, so the search ends with the shorter list.
+    #[inline]
+    fn has_timer_in_convoy(&self, set: &StreamSetTime, time: i64) -> bool {
+        let State { watermarks, timers, .. } = &self.state;
+        let due = timers.heads().take_while(|(timer, _)| timer.due <= time);
+        due.zip(watermarks.companions(set)).any(|((_, id), companion)| {
+            timers.first_of(companion.id).is_some_and(|timer| timer.due <= time)
+                || watermarks.set(id).is_some_and(|owner| owner.convoy == set.convoy)
+        })
+    }
+
     /// Returns the limit up to which a scope fires the timers of a stream set beyond its watermark, before holds and
     /// lags apply. The flag says whether that limit is a time of arrival, rather than a time that the caller has stated.
     fn limit_in_scope(&self, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<(FiringLimit, bool)> {
         match scope {
             FiringScope::Targets => {
-                let lag = set.target().and(self.state.watermarks.lag(set))?;
+                let lag = self.state.watermarks.target(set).and(self.state.watermarks.lag(set))?;
                 Some((FiringLimit::Watermark(lag.arrived_until), true))
             }
             FiringScope::Advance { time, held, only, is_by_clock } => {
@@ -250,7 +263,7 @@ impl Engine {
     /// Checks whether the first timer of a stream set may fire.
     fn due_in_scope(&self, timer: Timer, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<DueTimer> {
         let watermarks = &self.state.watermarks;
-        let target = set.target().filter(|_| matches!(scope, FiringScope::Targets));
+        let target = self.state.watermarks.target(set).filter(|_| matches!(scope, FiringScope::Targets));
         let needed = target.and_then(|_| self.needed_downstream(set)).map(FiringLimit::Watermark);
         let (until, is_final) = match target.map(FiringLimit::Watermark).filter(|until| until.fires(timer)) {
             Some(until) => {

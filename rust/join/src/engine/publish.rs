@@ -83,6 +83,7 @@ pub(crate) fn publish(
         let ((time, clock), slot) =
             (effective_times(before, time, arrival), engine.state.watermarks.register_stream(stream));
         latest = latest.max(Some((clock, number, now)));
+        engine.state.watermarks.gather();
         if is_undated {
             engine.state.watermarks.saves_room =
                 engine.memory_bytes() > engine.state.settings.state_bytes / SMALL_STATE_DIVISOR;

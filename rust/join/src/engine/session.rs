@@ -177,6 +177,7 @@ impl Statistics {
             ("join_pairs", counters.pairs),
             ("join_proofs", counters.proofs),
             ("join_work", engine.state.work.load(std::sync::atomic::Ordering::Relaxed)),
+            ("join_time_steps", engine.state.watermarks.steps),
             ("join_deadlines", (engine.state.timers.count() + engine.absences.waiting.held_timers.count()) as u64),
             ("join_state_documents", documents.count() as u64),
             ("join_state_units", tuples as u64),
@@ -434,7 +435,7 @@ impl Session {
         let all = watermarks.sets().iter().map(|set| StreamSetStatus {
             id: set.id,
             streams: watermarks.origin_streams(set).map(|stream| stream.map(str::to_owned)).collect(),
-            clock: set.clock(),
+            clock: watermarks.clock_of(set),
             watermark: Some(watermarks.watermark(set.id)).filter(|watermark| *watermark > i64::MIN),
             next_deadline: engine.first_due_by_clock(set),
             has_absences: population.stream_sets().has_absences(set.id),

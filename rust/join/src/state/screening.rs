@@ -38,6 +38,9 @@ impl State {
             return watermarks.forms.admit(sets, form, time);
         }
         let slot = watermarks.register_stream(stream);
+        if watermarks.forms.suits_all(form) {
+            return None;
+        }
         watermarks.forms.ambiguity(&watermarks.followers(slot).collect::<StreamSetIds>(), form)
     }
 }

@@ -14,7 +14,7 @@ pub(crate) enum TimeOrigin {
     Arrival,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Clocks {
     /// The largest timestamp of all documents.
     pub(crate) latest: i64,

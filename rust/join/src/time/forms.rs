@@ -64,6 +64,8 @@ pub(crate) struct SeenForms {
     flags: u8,
     /// Whether any stream set has accepted a local time.
     has_local_times: bool,
+    /// Whether any stream set may have accepted an instant.
+    has_instants: bool,
 }
 
 /// Whether `time` is so much later than `earlier` that no zone could bring both into one window of a stream set.
@@ -142,6 +144,7 @@ impl SeenForms {
         match form {
             TimeForm::Instant if !self.is_near_local_times(population, sets, time) => {
                 self.flags |= HAS_TIMES_OF_DAY;
+                self.has_instants |= !sets.is_empty();
                 for set in sets {
                     let forms = self.by_set.entry(*set).or_default();
                     forms.latest_instant = forms.latest_instant.max(time);
@@ -172,6 +175,11 @@ impl SeenForms {
             TimeForm::Local | TimeForm::RecentLocal | TimeForm::DateLike => true,
             _ => false,
         }
+    }
+
+    /// Whether every stream set takes this form, as far as that is known without visiting them.
+    pub(crate) fn suits_all(&self, form: TimeForm) -> bool {
+        form == TimeForm::Local && !self.has_instants
     }
 
     /// Why some stream sets cannot take a time of this form.
@@ -243,6 +251,7 @@ impl SeenForms {
             zones_digest,
             flags: sets.iter().fold(0, |flags, (_, forms)| flags | forms.flags),
             has_local_times: sets.iter().any(|(_, forms)| forms.latest_local != NEVER),
+            has_instants: sets.iter().any(|(_, forms)| forms.latest_instant != NEVER),
             by_set: sets.into_iter().collect(),
         })
     }

@@ -21,14 +21,14 @@ impl Watermarks {
         })
     }
 
-    /// The stream of a slot, and the root paths that have occurred in it.
+    /// The stream of a slot, and the proxies of the root paths that have occurred in it.
     #[inline]
     pub(super) fn with_paths(&self, slot: StreamSlot) -> impl Iterator<Item = &StreamTime> {
         let stream = &self.streams[slot];
-        [stream].into_iter().chain(stream.found_paths.iter().map(|path| &self.streams[*path]))
+        [stream].into_iter().chain(stream.path_proxies.iter().map(|path| &self.streams[*path]))
     }
 
-    /// The slots of [`Self::with_paths`].
+    /// A slot, and the root paths that have occurred in its stream.
     pub(crate) fn slots_with_paths(&self, slot: StreamSlot) -> impl Iterator<Item = StreamSlot> + use<> {
         [slot].into_iter().chain(self.streams[slot].found_paths.clone())
     }
@@ -64,16 +64,18 @@ impl Watermarks {
         !links.is_empty() && self.follow_streams(links)
     }
 
-    /// Returns false if the path was known to occur in the stream.
+    /// Returns false if the path was known to occur in the stream. Otherwise the convoys are scattered.
     #[inline]
     fn link(&mut self, slot: StreamSlot, path: StreamSlot) -> bool {
         let Err(at) = self.streams[slot].found_paths.binary_search(&path) else { return false };
+        self.scatter();
         self.streams[slot].found_paths.insert(at, path);
+        self.streams[slot].path_proxies.push(path);
         self.streams[path].found_in.push(slot);
         true
     }
 
-    /// Lets the stream set at each position follow a further stream.
+    /// Lets the stream set at each position follow a further stream. The convoys must be scattered.
     #[cold]
     fn follow_streams(&mut self, links: Vec<(u32, StreamSlot)>) -> bool {
         let mut added: BTreeMap<u32, Clocks> = BTreeMap::new();
@@ -81,32 +83,33 @@ impl Watermarks {
             let stream = &mut self.streams[slot];
             if let Err(at) = stream.followers.binary_search(&position) {
                 stream.followers.insert(at, position);
+                self.link_count += 1;
                 added.entry(position).or_default().merge(&stream.clocks);
                 self.beginnings.adopt_stream(self.sets[position as usize].id, stream.name.as_deref());
             }
         }
         let mut goes_back = false;
         for (position, clocks) in added {
-            let set = &mut self.sets[position as usize];
-            if set.clock().is_none() {
-                set.position = Position::at(clocks, NEVER);
+            let convoy = &mut self.convoys[position as usize];
+            if convoy.clock().is_none() {
+                convoy.position = Position::at(clocks, NEVER);
                 // A report may count the documents of this batch, which the hold before it has kept from being late.
-                let start = set.position.goal(self.lateness, set.hold.min(self.former_hold));
+                let start = convoy.position.goal(self.lateness, convoy.hold.min(self.former_hold));
                 self.move_to(position as usize, start);
             } else {
                 if clocks.dated != NEVER {
-                    goes_back |= set.position.follow_dated(clocks.dated.saturating_sub(self.lateness));
+                    goes_back |= convoy.position.follow_dated(clocks.dated.saturating_sub(self.lateness));
                 }
-                set.position.clocks.merge(&clocks);
+                convoy.position.clocks.merge(&clocks);
             }
-            let set = &mut self.sets[position as usize];
-            if set.position.is_lagging() && !self.mixed.contains(&position) {
+            let convoy = &mut self.convoys[position as usize];
+            if convoy.position.is_lagging() && !self.mixed.contains(&position) {
                 self.mixed.push(position);
             }
-            if !std::mem::replace(&mut set.is_pending, true) {
+            if !std::mem::replace(&mut convoy.is_pending, true) {
                 self.pending.push(position);
             }
-            for slot in set.streams.clone() {
+            for slot in convoy.proxies.clone() {
                 self.update_reader_times(slot);
             }
         }

@@ -48,13 +48,13 @@ impl Watermarks {
                 Some(None) => {}
             }
         }
-        for (position, set) in (0..).zip(&mut self.sets) {
-            let inputs = set.origins.iter().map(|slot| least[*slot]);
-            [set.hold, set.min_progress] =
+        for (number, convoy) in (0..).zip(&mut self.convoys) {
+            let inputs = self.sets[convoy.members[0] as usize].origins.iter().map(|slot| least[*slot]);
+            [convoy.hold, convoy.min_progress] =
                 inputs.fold(of_any, |all, progress| [all[0].min(progress[0]), all[1].min(progress[1])]);
-            let is_behind = set.position.watermark < set.position.goal(self.lateness, i64::MAX);
-            if is_behind && !std::mem::replace(&mut set.is_pending, true) {
-                self.pending.push(position);
+            let is_behind = convoy.position.watermark < convoy.position.goal(self.lateness, i64::MAX);
+            if is_behind && !std::mem::replace(&mut convoy.is_pending, true) {
+                self.pending.push(number);
             }
         }
     }
@@ -73,12 +73,13 @@ impl Watermarks {
     /// The time from which holds prevent the timers of a stream set from firing.
     #[inline]
     pub(crate) fn held_at(&self, set: &StreamSetTime) -> i64 {
-        if set.hold == i64::MAX { set.hold } else { set.hold.saturating_sub(self.lateness_of(set)) }
+        let hold = self.convoy(set).hold;
+        if hold == i64::MAX { hold } else { hold.saturating_sub(self.lateness_of(set)) }
     }
 
     /// Whether the input of a stream set that is furthest behind does not hold its watermark.
     pub(crate) fn has_lost_hold(&self, id: StreamSetId) -> bool {
-        self.set(id).is_some_and(|set| set.min_progress < set.hold)
+        self.set(id).is_some_and(|set| self.convoy(set).min_progress < self.convoy(set).hold)
     }
 
     /// Whether any input is behind, and holds no watermark.
@@ -91,7 +92,8 @@ impl Watermarks {
     pub(crate) fn is_unread(&self, id: StreamSetId, time: i64) -> bool {
         !self.progress.is_empty()
             && self.set(id).is_some_and(|set| {
-                set.min_progress < i64::MAX && set.min_progress.saturating_sub(self.lateness_of(set)) <= time
+                let progress = self.convoy(set).min_progress;
+                progress < i64::MAX && progress.saturating_sub(self.lateness_of(set)) <= time
             })
     }
 }

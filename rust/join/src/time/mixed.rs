@@ -42,9 +42,10 @@ impl Watermarks {
         for stream in self.streams.iter_mut().filter(|stream| is_undated(stream.name.as_deref())) {
             stream.clocks.assume_undated();
         }
-        for set in &mut self.sets {
+        self.scatter();
+        for (convoy, set) in self.convoys.iter_mut().zip(&self.sets) {
             if set.origins.iter().all(|slot| is_undated(self.streams[*slot].name.as_deref())) {
-                set.position.clocks.assume_undated();
+                convoy.position.clocks.assume_undated();
             }
         }
     }
@@ -54,8 +55,8 @@ impl Watermarks {
     pub(crate) fn expect_dated(&mut self, slot: StreamSlot, clock: i64) -> bool {
         let watermark = self.minus_lateness(clock);
         let mut goes_back = false;
-        for position in &self.streams[slot].followers {
-            goes_back |= self.sets[*position as usize].position.follow_dated(watermark);
+        for number in &self.streams[slot].followers {
+            goes_back |= self.convoys[*number as usize].position.follow_dated(watermark);
         }
         if goes_back {
             self.update_all_reader_times();
@@ -65,8 +66,9 @@ impl Watermarks {
 
     #[inline]
     pub(crate) fn lag(&self, set: &StreamSetTime) -> Option<Lag> {
-        let clocks = &set.position.clocks;
-        set.position.is_lagging().then(|| {
+        let position = &self.convoy(set).position;
+        let clocks = &position.clocks;
+        position.is_lagging().then(|| {
             let undated_from = clocks.first_undated.max(clocks.dated + 1);
             Lag {
                 length: clocks.dated_arrival.saturating_sub(clocks.dated).max(0),
@@ -96,15 +98,19 @@ impl Watermarks {
     #[inline]
     pub(crate) fn end_lags(&mut self, population: &Population, timeout: Option<i64>) {
         self.measure_windows(population);
-        for position in &self.mixed {
-            let set = &mut self.sets[*position as usize];
-            let silence = set.position.clocks.undated.saturating_sub(set.position.clocks.dated_arrival);
+        let has_ended = |position: &u32| {
+            let set = &self.sets[*position as usize];
+            let own = &self.convoy(set).position;
+            let silence = own.clocks.undated.saturating_sub(own.clocks.dated_arrival);
             let patience = timeout.map(|timeout| timeout.max(self.lateness).saturating_add(set.reach.longest));
-            if set.position.is_lagging() && patience.is_none_or(|patience| silence > patience) {
-                set.position.follow_arrivals(set.reach.longest);
-                if !std::mem::replace(&mut set.is_pending, true) {
-                    self.pending.push(*position);
-                }
+            own.is_lagging() && patience.is_none_or(|patience| silence > patience)
+        };
+        for position in self.mixed.iter().copied().filter(has_ended).collect::<Vec<_>>() {
+            self.scatter();
+            let convoy = &mut self.convoys[position as usize];
+            convoy.position.follow_arrivals(self.sets[position as usize].reach.longest);
+            if !std::mem::replace(&mut convoy.is_pending, true) {
+                self.pending.push(position);
             }
         }
     }
@@ -141,13 +147,13 @@ impl Watermarks {
 
     /// The times that arrivals had settled before a dated document took the watermark of a stream set back.
     pub(crate) fn passed(&self, id: StreamSetId) -> Range<i64> {
-        self.set(id).map_or(0..0, |set| set.position.passed.clone())
+        self.set(id).map_or(0..0, |set| self.convoy(set).position.passed.clone())
     }
 
     /// Makes a document late if one of its timers could be due in the [passed](Self::passed) times. A bucket derives
     /// its timers anew in each batch, and could not tell that timer from those that have fired.
     pub(crate) fn refuse_passed_times(&mut self, population: &Population) {
-        self.refuses_passed = self.sets.iter().any(|set| set.position.watermark < set.position.passed.end);
+        self.refuses_passed = self.convoys.iter().any(|convoy| convoy.position.watermark < convoy.position.passed.end);
         if self.refuses_passed {
             self.measure_all_windows(population);
         }
@@ -156,7 +162,8 @@ impl Watermarks {
     /// The watermark by which a document with this timestamp is judged.
     #[inline]
     pub(crate) fn watermark_for(&self, id: StreamSetId, time: i64) -> i64 {
-        let Some(StreamSetTime { position, reach, .. }) = self.set(id) else { return i64::MIN };
+        let Some(set @ StreamSetTime { reach, .. }) = self.set(id) else { return i64::MIN };
+        let position = &self.convoy(set).position;
         let is_refused = self.refuses_passed
             && !position.passed.is_empty()
             && position.passed.start <= time.saturating_add(reach.longest);

@@ -71,6 +71,7 @@
 
 pub(crate) mod beginnings;
 pub(crate) mod clocks;
+mod convoys;
 pub(crate) mod event_times;
 pub mod forms;
 mod found_paths;
@@ -88,7 +89,7 @@ pub(crate) mod waiting;
 pub mod watermarks;
 
 pub use event_times::parse_instant;
-pub(crate) use queues::StreamSetQueues;
+pub(crate) use queues::{Announcements, SetExpiries, StreamSetQueues};
 pub(crate) use sardonyx_document::timestamps::MOMENTS;
 pub use timestamp_paths::TimestampPaths;
 pub(crate) use timestamps::format_duration;

@@ -5,7 +5,7 @@ use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::ops::Range;
 
 /// The part of a stream set's time that is saved.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Position {
     pub(super) clocks: Clocks,
     /// Earlier documents are late, and earlier timers have fired.

@@ -7,6 +7,7 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::BTreeSet;
+use std::ops::Deref;
 
 /// A sorted set of items for each stream set. Items usually start with a time, so the first item is due next.
 #[derive(Debug)]
@@ -58,5 +59,63 @@ impl<T: Ord + Copy> StreamSetQueues<T> {
     /// Frees the empty queues.
     pub(crate) fn shrink(&mut self) {
         self.by_set.retain(|_, queue| !queue.is_empty());
+    }
+}
+
+/// State that expires with the time of its stream set. Each set's first time is announced when it may have changed, so
+/// that only the sets whose state expires need a visit (`convoys.rs`).
+#[derive(Debug)]
+pub(crate) struct SetExpiries<K> {
+    queues: StreamSetQueues<(i64, K)>,
+    announced: Announcements,
+}
+
+/// Stream sets, each with a time at which some of its state expires.
+pub(crate) type Announcements = Vec<(StreamSetId, i64)>;
+
+impl<K> Default for SetExpiries<K> {
+    fn default() -> SetExpiries<K> {
+        SetExpiries { queues: StreamSetQueues::default(), announced: Vec::new() }
+    }
+}
+
+impl<K> Deref for SetExpiries<K> {
+    type Target = StreamSetQueues<(i64, K)>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.queues
+    }
+}
+
+impl<K: Ord + Copy> SetExpiries<K> {
+    pub(crate) fn insert(&mut self, set: StreamSetId, item: (i64, K)) {
+        if self.queues.first(set).is_none_or(|(first, _)| item.0 < first) {
+            self.announced.push((set, item.0));
+        }
+        self.queues.insert(set, item);
+    }
+
+    pub(crate) fn remove(&mut self, set: StreamSetId, item: (i64, K)) {
+        self.queues.remove(set, item);
+    }
+
+    /// Returns the first item of a stream set if it expires before `end`, and otherwise announces it. Each visit to a
+    /// stream set must end with that.
+    pub(crate) fn first_before(&mut self, set: StreamSetId, end: i64) -> Option<(i64, K)> {
+        let first = self.queues.first(set)?;
+        if first.0 < end {
+            return Some(first);
+        }
+        self.announced.push((set, first.0));
+        None
+    }
+
+    /// The announcements that the engine has not taken yet.
+    pub(crate) fn announced(&mut self) -> &mut Announcements {
+        &mut self.announced
+    }
+
+    pub(crate) fn shrink(&mut self) {
+        self.queues.shrink();
     }
 }

@@ -3,13 +3,14 @@
 //! The *clock* of a stream or stream set is its largest timestamp so far. A stream set's watermark is its clock, capped
 //! by the progress of the inputs that hold it (`holds.rs`), minus `lateness`. The clock of a set also follows the
 //! streams from which its streams are derived. `position.rs` and `mixed.rs` have the rules for undated documents,
-//! and `found_paths.rs` those for joins without a stream.
+//! and `found_paths.rs` those for joins without a stream. Stream sets that are alike move as one (`convoys.rs`).
 //!
 //! Time moves in three steps. `observe` records the timestamps of documents, and `choose_targets` gives each stream set
 //! a *target*. After the engine has fired the timers before the targets, `commit` moves the watermarks.
 
 use super::beginnings::Beginnings;
 use super::clocks::{Clocks, NEVER, TimeOrigin};
+use super::convoys::{Convoy, Expiring};
 use super::forms::SeenForms;
 use super::holds::Progress;
 use super::mixed::Reach;
@@ -21,7 +22,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::bytes::{self, Reader, Writer};
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The index of a stream or of a root path, which stays the same for the life of the [`Watermarks`].
@@ -40,15 +41,19 @@ pub(super) struct StreamTime {
     /// Set in the slot of a root path.
     pub(super) root_path: Option<RootPath>,
     pub(super) clocks: Clocks,
-    /// The positions of the stream sets that name this stream.
+    /// The convoys with a stream set that names this stream.
     pub(super) readers: SmallVec<u32, 2>,
-    /// The positions of the stream sets whose clocks follow this stream, sorted.
+    /// The convoys whose clocks follow this stream, sorted.
     pub(super) followers: SmallVec<u32, 2>,
     /// The root paths that have occurred in this stream, sorted.
     pub(super) found_paths: SmallVec<StreamSlot, 2>,
     /// The streams in which this root path has occurred.
     pub(super) found_in: Vec<StreamSlot>,
-    /// The smallest and the largest watermark of the readers, and their smallest settled time.
+    /// Set for a root path while any convoy has several members: the first root path with the same readers.
+    pub(super) proxy: Option<StreamSlot>,
+    /// The distinct proxies of `found_paths`.
+    pub(super) path_proxies: SmallVec<StreamSlot, 2>,
+    /// The smallest and the largest watermark of the readers, and their smallest settled time. Only a proxy keeps them.
     pub(super) slowest: i64,
     pub(super) fastest: i64,
     pub(super) settled: i64,
@@ -68,6 +73,8 @@ impl Default for StreamTime {
             followers: SmallVec::new(),
             found_paths: SmallVec::new(),
             found_in: Vec::new(),
+            proxy: None,
+            path_proxies: SmallVec::new(),
             slowest: i64::MAX,
             fastest: NEVER,
             settled: NEVER,
@@ -77,7 +84,7 @@ impl Default for StreamTime {
     }
 }
 
-/// The time of one stream set, and its place in the flow of results.
+/// One stream set, and its place in the flow of results.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamSetTime {
     pub(crate) id: StreamSetId,
@@ -93,30 +100,11 @@ pub(crate) struct StreamSetTime {
     /// The length of the longest sequence of publishers that leads here. At equal due times, the lower rank fires
     /// first.
     pub(crate) rank: u32,
-    pub(super) position: Position,
+    /// The number of the convoy that has its time.
+    pub(crate) convoy: u32,
     pub(super) reach: Reach,
     /// See `Lag::search_from`.
     pub(super) searched_until: i64,
-    /// The value that the watermark is about to move to.
-    target: Option<i64>,
-    /// The minimum progress of the inputs that hold this set, or `i64::MAX`.
-    pub(super) hold: i64,
-    /// The minimum progress of all its inputs that are behind, or `i64::MAX`.
-    pub(super) min_progress: i64,
-    /// Whether the set is listed in `Watermarks::pending`.
-    pub(super) is_pending: bool,
-}
-
-impl StreamSetTime {
-    /// The watermark that the stream set is about to move to.
-    #[inline]
-    pub(crate) fn target(&self) -> Option<i64> {
-        self.target
-    }
-
-    pub(crate) fn clock(&self) -> Option<i64> {
-        Some(self.position.clocks.latest).filter(|clock| *clock != NEVER)
-    }
 }
 
 /// The event time of one engine: the clocks of streams, the watermarks of stream sets, and the progress of inputs.
@@ -131,16 +119,23 @@ pub struct Watermarks {
     pub(super) path_slots: HashMap<RootPath, StreamSlot, FixedState>,
     pub(super) sets: Vec<StreamSetTime>,
     pub(super) positions: HashMap<StreamSetId, u32, FixedState>,
+    pub(super) convoys: Vec<Convoy>,
+    /// The number of pairs of a stream set and a slot that it follows.
+    pub(super) link_count: usize,
+    /// Counts the visits to convoys, stream sets and slots by which documents have moved time.
+    pub(crate) steps: u64,
+    /// The value of `steps` when the convoys were last formed or compared.
+    pub(super) steps_when_linked: u64,
     /// The fingerprint of the [`StreamSets`] at the last `sync_with`.
     fingerprint: u64,
     /// Sorted.
     pub(super) progress: Vec<Progress>,
     /// The minimum hold among the reports that have been replaced since the last batch.
     pub(super) former_hold: i64,
-    /// The positions of the stream sets whose time may be able to move.
+    /// The convoys whose time may be able to move.
     pub(super) pending: Vec<u32>,
-    /// The positions of the stream sets that have a target.
-    moving: Vec<u32>,
+    /// The convoys that have a target.
+    pub(super) moving: Vec<u32>,
     /// The positions of the stream sets that have lagged (`mixed.rs`).
     pub(super) mixed: Vec<u32>,
     /// The population version for which the stream sets have their [`Reach`].
@@ -164,6 +159,10 @@ impl Watermarks {
             path_slots: HashMap::default(),
             sets: Vec::new(),
             positions: HashMap::default(),
+            convoys: Vec::new(),
+            link_count: 0,
+            steps: 0,
+            steps_when_linked: 0,
             fingerprint: 0,
             progress: Vec::new(),
             former_hold: i64::MAX,
@@ -187,7 +186,18 @@ impl Watermarks {
     /// The lateness that applies to a stream set now.
     #[inline]
     pub(crate) fn lateness_of(&self, set: &StreamSetTime) -> i64 {
-        set.position.lateness(self.lateness)
+        self.convoy(set).position.lateness(self.lateness)
+    }
+
+    /// The watermark that a stream set is about to move to.
+    #[inline]
+    pub(crate) fn target(&self, set: &StreamSetTime) -> Option<i64> {
+        self.convoy(set).target
+    }
+
+    /// The largest timestamp of a stream set; `None` before its first document.
+    pub(crate) fn clock_of(&self, set: &StreamSetTime) -> Option<i64> {
+        self.convoy(set).clock()
     }
 
     /// The lateness that applies to all streams together.
@@ -220,31 +230,40 @@ impl Watermarks {
     /// Documents before this time are late for the stream set.
     #[inline]
     pub(crate) fn watermark(&self, id: StreamSetId) -> i64 {
-        self.set(id).map_or(NEVER, |set| set.position.watermark)
+        self.set(id).map_or(NEVER, |set| self.convoy(set).position.watermark)
     }
 
     /// The results of the stream set before this time are final; see [`Position::settled`].
     #[inline]
     pub(crate) fn settled(&self, id: StreamSetId) -> i64 {
-        self.set(id).map_or(NEVER, |set| set.position.settled)
+        self.set(id).map_or(NEVER, |set| self.convoy(set).position.settled)
     }
 
     /// The time that a stream set settles when its watermark moves to `watermark`.
     #[inline]
     pub(crate) fn settled_at(&self, set: &StreamSetTime, watermark: i64) -> i64 {
-        let margin = if self.saves_room { 0 } else { self.lateness - self.lateness_of(set) };
-        watermark.saturating_sub(margin).max(set.position.settled)
+        self.settled_from(&self.convoy(set).position, watermark)
+    }
+
+    #[inline]
+    fn settled_from(&self, position: &Position, watermark: i64) -> i64 {
+        let margin = if self.saves_room { 0 } else { self.lateness - position.lateness(self.lateness) };
+        watermark.saturating_sub(margin).max(position.settled)
+    }
+
+    fn used_positions(&self) -> impl Iterator<Item = &Position> {
+        self.convoys.iter().filter(|convoy| convoy.clock().is_some()).map(|convoy| &convoy.position)
     }
 
     /// The largest watermark; `None` before the first document.
     pub(crate) fn highest(&self) -> Option<i64> {
-        let fastest = self.sets.iter().filter(|set| set.clock().is_some()).map(|set| set.position.watermark).max();
+        let fastest = self.used_positions().map(|position| position.watermark).max();
         Some(fastest.unwrap_or_else(|| self.start_of(ALL_STREAMS))).filter(|watermark| *watermark != NEVER)
     }
 
     /// The smallest settled time of the stream sets that have had a document; `None` before the first document.
     pub(crate) fn lowest(&self) -> Option<i64> {
-        let slowest = self.sets.iter().filter(|set| set.clock().is_some()).map(|set| set.position.settled).min();
+        let slowest = self.used_positions().map(|position| position.settled).min();
         slowest.or_else(|| self.clock().map(|_| self.start_of(ALL_STREAMS)))
     }
 
@@ -262,13 +281,13 @@ impl Watermarks {
 
     /// The stream sets whose time the documents of a stream move.
     pub(crate) fn followers(&self, slot: StreamSlot) -> impl Iterator<Item = StreamSetId> {
-        self.streams[slot].followers.iter().map(|position| self.sets[*position as usize].id)
+        self.following(slot).map(|set| set.id)
     }
 
     /// The largest target of the stream sets that get the results of this one.
     #[inline]
     pub(crate) fn target_downstream(&self, set: &StreamSetTime) -> Option<i64> {
-        set.downstream.iter().filter_map(|position| self.sets[*position as usize].target).max()
+        set.downstream.iter().filter_map(|position| self.target(&self.sets[*position as usize])).max()
     }
 
     /// Whether the documents of a stream (`None`: of any stream) may reach a stream set.
@@ -314,7 +333,7 @@ impl Watermarks {
     /// The settled time of a stream's slowest reader, with which its tuples expire; `None` if no join reads the stream.
     #[inline]
     pub(crate) fn slowest_reader(&self, slot: StreamSlot) -> Option<i64> {
-        let stream = &self.streams[slot];
+        let stream = &self.streams[self.proxy_of(slot)];
         (!stream.readers.is_empty()).then_some(stream.settled)
     }
 
@@ -355,11 +374,11 @@ impl Watermarks {
     /// Adopts the stream sets of a population. A new stream set starts at the current time of its streams.
     pub(crate) fn sync_with(&mut self, stream_sets: &StreamSets) {
         let mut known = std::mem::take(&mut self.restored);
-        known.extend(self.sets.drain(..).map(|set| (set.id, set.position)));
+        known.extend(self.sets.drain(..).map(|set| (set.id, self.convoys[set.convoy as usize].position.clone())));
+        self.convoys.clear();
         let all = stream_sets.sorted();
         for stream in &mut self.streams {
             stream.readers.clear();
-            stream.followers.clear();
             stream.last_beginning = None;
         }
         self.positions = all.iter().map(|(id, _)| *id).zip(0..).collect();
@@ -377,53 +396,48 @@ impl Watermarks {
                 upstream: Vec::new(),
                 downstream: Vec::new(),
                 rank: 0,
-                position: known.get(id).cloned().unwrap_or_default(),
+                convoy: self.convoys.len() as u32,
                 reach: Reach::default(),
                 searched_until: NEVER,
-                target: None,
-                hold: i64::MAX,
-                min_progress: i64::MAX,
-                is_pending: false,
             });
+            self.convoys.push(Convoy::at(known.get(id).cloned().unwrap_or_default()));
         }
         for (position, set) in (0..).zip(&self.sets) {
             set.streams.iter().for_each(|slot| self.streams[*slot].readers.push(position));
         }
         self.forget_unread_paths();
         self.link_upstream(stream_sets);
-        for (position, set) in (0..).zip(&mut self.sets) {
-            let found = set.origins.iter().flat_map(|origin| &self.streams[*origin].found_in);
-            for slot in found.chain(&set.origins).copied().collect::<BTreeSet<_>>() {
-                self.streams[slot].followers.push(position);
-                if slot != ALL_STREAMS {
-                    set.position.clocks.merge(&self.streams[slot].clocks);
-                }
-            }
-            if !known.contains_key(&set.id) {
-                set.position = Position::at(set.position.clocks, NEVER);
+        self.link_convoys();
+        for stream in &self.streams[ALL_STREAMS + 1..] {
+            for number in &stream.followers {
+                self.convoys[*number as usize].position.clocks.merge(&stream.clocks);
             }
         }
-        (self.pending, self.moving, self.fingerprint) = (Vec::new(), Vec::new(), stream_sets.fingerprint());
-        let lagging = (0..).zip(&self.sets).filter(|(_, set)| set.position.is_lagging());
+        let new: Vec<usize> = (0..self.sets.len()).filter(|number| !known.contains_key(&all[*number].0)).collect();
+        for number in new.iter().copied() {
+            self.convoys[number].position = Position::at(self.convoys[number].position.clocks, NEVER);
+        }
+        self.pending.clear();
+        self.moving.clear();
+        self.fingerprint = stream_sets.fingerprint();
+        let lagging = (0..).zip(&self.convoys).filter(|(_, convoy)| convoy.position.is_lagging());
         self.mixed = lagging.map(|(position, _)| position).collect();
         self.measured_version = None;
         self.apply_progress();
-        for position in 0..self.sets.len() {
-            let set = &self.sets[position];
-            if !known.contains_key(&set.id) {
-                self.move_to(position, set.position.goal(self.lateness, set.hold));
-                self.sets[position].position.keep_unknown_past();
-            }
+        for number in new {
+            let convoy = &self.convoys[number];
+            self.move_to(number, convoy.position.goal(self.lateness, convoy.hold));
+            self.convoys[number].position.keep_unknown_past();
         }
         self.update_all_reader_times();
     }
 
-    /// Raises the watermark and the settled time of a stream set. Returns whether either has changed.
+    /// Raises the watermark and the settled time of a convoy. Returns whether either has changed.
     #[inline]
-    pub(super) fn move_to(&mut self, position: usize, watermark: i64) -> bool {
-        let watermark = watermark.max(self.sets[position].position.watermark);
-        let settled = self.settled_at(&self.sets[position], watermark);
-        let own = &mut self.sets[position].position;
+    pub(super) fn move_to(&mut self, number: usize, watermark: i64) -> bool {
+        let watermark = watermark.max(self.convoys[number].position.watermark);
+        let settled = self.settled_from(&self.convoys[number].position, watermark);
+        let own = &mut self.convoys[number].position;
         let is_moved = own.watermark < watermark || own.settled < settled;
         own.watermark = watermark;
         own.settled = settled;
@@ -468,7 +482,7 @@ impl Watermarks {
         stream.slowest = i64::MAX;
         stream.settled = i64::MAX;
         stream.fastest = NEVER;
-        for reader in stream.readers.iter().map(|position| &self.sets[*position as usize].position) {
+        for reader in stream.readers.iter().map(|number| &self.convoys[*number as usize].position) {
             stream.slowest = stream.slowest.min(reader.watermark);
             stream.settled = stream.settled.min(reader.settled);
             stream.fastest = stream.fastest.max(reader.watermark);
@@ -484,10 +498,8 @@ impl Watermarks {
     pub(crate) fn clamp_to_present(&mut self, now: i64, ahead: i64) {
         if self.clock().is_some_and(|clock| clock.saturating_sub(now) > ahead) {
             self.streams.iter_mut().for_each(|stream| stream.clocks.clamp(now));
-            for set in &mut self.sets {
-                set.position.clamp(now, self.lateness);
-                set.searched_until = NEVER;
-            }
+            self.convoys.iter_mut().for_each(|convoy| convoy.position.clamp(now, self.lateness));
+            self.sets.iter_mut().for_each(|set| set.searched_until = NEVER);
             self.update_all_reader_times();
         }
     }
@@ -499,15 +511,23 @@ impl Watermarks {
         self.streams[ALL_STREAMS].clocks.observe(clock, origin);
         let stream = &mut self.streams[slot];
         stream.clocks.observe(clock, origin);
-        for position in &stream.followers {
-            let set = &mut self.sets[*position as usize];
-            let was_lagging = set.position.is_lagging();
-            set.position.clocks.observe(clock, origin);
-            if !was_lagging && set.position.is_lagging() && !self.mixed.contains(position) {
-                self.mixed.push(*position);
+        self.steps += stream.followers.len() as u64;
+        let known = self.mixed.len();
+        for number in &stream.followers {
+            let convoy = &mut self.convoys[*number as usize];
+            let was_lagging = convoy.position.is_lagging();
+            convoy.position.clocks.observe(clock, origin);
+            if !was_lagging && convoy.position.is_lagging() {
+                for position in &convoy.members {
+                    if !self.mixed.contains(position) {
+                        self.mixed.push(*position);
+                    }
+                }
+                // The order decides between equal timers, and must not depend on the convoys.
+                self.mixed[known..].sort_unstable();
             }
-            if clock >= set.position.watermark && !std::mem::replace(&mut set.is_pending, true) {
-                self.pending.push(*position);
+            if clock >= convoy.position.watermark && !std::mem::replace(&mut convoy.is_pending, true) {
+                self.pending.push(*number);
             }
         }
     }
@@ -521,10 +541,12 @@ impl Watermarks {
         }
         self.streams[slot].last_beginning = Some((version, clock));
         let start = self.start_of(slot);
-        for position in &self.streams[slot].followers {
-            let set = &self.sets[*position as usize];
-            let watermark = if set.clock().is_some() { set.position.watermark } else { start.min(self.held_at(set)) };
-            self.beginnings.of_sets.record((set.id, version), clock.max(watermark));
+        for convoy in self.streams[slot].followers.iter().map(|number| &self.convoys[*number as usize]) {
+            for set in convoy.members.iter().map(|position| &self.sets[*position as usize]) {
+                let watermark =
+                    if convoy.clock().is_some() { convoy.position.watermark } else { start.min(self.held_at(set)) };
+                self.beginnings.of_sets.record((set.id, version), clock.max(watermark));
+            }
         }
         if !self.streams[ALL_STREAMS].followers.is_empty() {
             let watermark = start.min(self.minus_lateness(self.min_hold()));
@@ -546,7 +568,7 @@ impl Watermarks {
     pub(crate) fn choose_targets(&mut self) {
         self.former_hold = i64::MAX;
         std::mem::swap(&mut self.pending, &mut self.moving);
-        self.moving.iter().for_each(|position| self.sets[*position as usize].is_pending = false);
+        self.moving.iter().for_each(|number| self.convoys[*number as usize].is_pending = false);
         self.set_targets(i64::MAX);
     }
 
@@ -554,30 +576,32 @@ impl Watermarks {
     /// the batch does not become late.
     pub(crate) fn choose_targets_within_batch(&mut self, slot: StreamSlot, clock: i64) {
         let followers = self.streams[slot].followers.iter();
-        self.moving.extend(followers.filter(|position| self.sets[**position as usize].is_pending));
+        self.moving.extend(followers.filter(|number| self.convoys[**number as usize].is_pending));
         self.set_targets(clock);
     }
 
     fn set_targets(&mut self, max: i64) {
-        for position in &self.moving {
-            let set = &mut self.sets[*position as usize];
-            set.target = Some(set.position.goal(self.lateness, set.hold.min(max)).max(set.position.watermark));
+        for number in &self.moving {
+            let Convoy { position, hold, target, .. } = &mut self.convoys[*number as usize];
+            *target = Some(position.goal(self.lateness, max.min(*hold)).max(position.watermark));
         }
     }
 
     /// Sets the targets so that each stream set moves to `watermark(id)`.
     pub(crate) fn force_targets(&mut self, watermark: impl Fn(StreamSetId) -> i64) {
+        self.scatter();
         self.moving = (0..self.sets.len() as u32).collect();
-        self.sets.iter_mut().for_each(|set| set.target = Some(watermark(set.id)));
+        self.convoys.iter_mut().zip(&self.sets).for_each(|(convoy, set)| convoy.target = Some(watermark(set.id)));
     }
 
     /// Sets the targets to the watermarks of a `later` copy, and adopts what its documents have shown of time.
     pub(crate) fn aim_at(&mut self, later: &Watermarks) {
         self.force_targets(|id| later.watermark(id));
-        for (set, later) in self.sets.iter_mut().zip(&later.sets) {
-            set.position.clocks = later.position.clocks;
-            set.position.floor = later.position.floor;
-            set.reach = later.reach;
+        for (set, later_set) in self.sets.iter_mut().zip(&later.sets) {
+            let position = &mut self.convoys[set.convoy as usize].position;
+            position.clocks = later.convoy(later_set).position.clocks;
+            position.floor = later.convoy(later_set).position.floor;
+            set.reach = later_set.reach;
         }
         self.mixed.clone_from(&later.mixed);
         self.measured_version = later.measured_version;
@@ -585,9 +609,10 @@ impl Watermarks {
 
     /// Sets each watermark to `watermark(id)` at once, even if that is a step back.
     pub(crate) fn rewind(&mut self, watermark: impl Fn(StreamSetId) -> i64) {
-        for set in &mut self.sets {
-            set.position.watermark = watermark(set.id);
-            set.position.settled = set.position.watermark;
+        self.scatter();
+        for (convoy, set) in self.convoys.iter_mut().zip(&self.sets) {
+            convoy.position.watermark = watermark(set.id);
+            convoy.position.settled = convoy.position.watermark;
         }
         self.update_all_reader_times();
     }
@@ -598,37 +623,72 @@ impl Watermarks {
         later.into_iter().filter_map(|stream| stream.name).for_each(|name| _ = self.add_stream(name));
     }
 
+    /// One stream set of each convoy that has a target.
     pub(crate) fn moving(&self) -> impl Iterator<Item = &StreamSetTime> {
-        self.moving.iter().map(|position| &self.sets[*position as usize])
+        self.moving.iter().map(|number| &self.sets[self.convoys[*number as usize].members[0] as usize])
     }
 
     /// Moves the watermarks to their targets, but not past an open timer of a stream set upstream, whose results would
-    /// then be late. `first_due` returns the first due time of a stream set.
-    pub(crate) fn commit(&mut self, first_due: impl Fn(&Watermarks, StreamSetId) -> Option<i64>) -> MovedWatermarks {
+    /// then be late. `first_due` returns the first due time of a stream set, which is never before `earliest`.
+    pub(crate) fn commit(
+        &mut self,
+        earliest: i64,
+        first_due: impl Fn(&Watermarks, StreamSetId) -> Option<i64>,
+    ) -> MovedWatermarks {
+        let held_by_upstream = |watermarks: &Watermarks, convoy: &Convoy| {
+            let target = convoy.target.filter(|target| earliest < *target)?;
+            convoy.upstream.iter().filter_map(|id| first_due(watermarks, *id)).min().filter(|due| *due < target)
+        };
+        let mut moving = self.moving.iter().map(|number| &self.convoys[*number as usize]);
+        if moving.any(|convoy| convoy.members.len() > 1 && held_by_upstream(self, convoy).is_some()) {
+            self.scatter();
+        }
         let mut moved = MovedWatermarks::default();
-        while let Some(position) = self.moving.pop() {
-            let open = self.sets[position as usize].upstream.iter().filter_map(|id| first_due(self, *id)).min();
-            let set = &mut self.sets[position as usize];
-            let Some(target) = set.target.take() else { continue };
-            let watermark = open.map_or(target, |due| due.min(target));
-            if watermark.max(set.position.watermark) < target && !std::mem::replace(&mut set.is_pending, true) {
-                self.pending.push(position);
+        let mut proxies = SmallVec::<StreamSlot, 4>::new();
+        while let Some(number) = self.moving.pop() {
+            let open = held_by_upstream(self, &self.convoys[number as usize]);
+            let convoy = &mut self.convoys[number as usize];
+            let Some(target) = convoy.target.take() else { continue };
+            let watermark = open.unwrap_or(target);
+            if watermark.max(convoy.position.watermark) < target && !std::mem::replace(&mut convoy.is_pending, true) {
+                self.pending.push(number);
             }
-            if self.move_to(position as usize, watermark) {
-                let set = &self.sets[position as usize];
-                moved.sets.push((set.id, set.position.settled));
-                for slot in &set.streams {
-                    if !std::mem::replace(&mut self.streams[*slot].is_listed, true) {
-                        moved.streams.push(*slot);
-                    }
-                }
+            if self.move_to(number as usize, watermark) {
+                proxies.extend(self.convoys[number as usize].proxies.iter().copied());
+                self.list_expiring(number as usize, &mut moved);
             }
         }
-        for slot in &moved.streams {
-            self.streams[*slot].is_listed = false;
-            self.update_reader_times(*slot);
-        }
+        moved.streams.iter().for_each(|slot| self.streams[*slot].is_listed = false);
+        proxies.sort_unstable();
+        proxies.dedup();
+        self.steps += (proxies.len() + moved.sets.len() + moved.streams.len()) as u64;
+        proxies.into_iter().for_each(|slot| self.update_reader_times(slot));
         moved
+    }
+
+    /// Lists the stream sets and slots of a convoy that has moved, unless its agenda shows that nothing expires.
+    #[inline]
+    fn list_expiring(&mut self, number: usize, moved: &mut MovedWatermarks) {
+        let Convoy { position, members, visited, agenda, .. } = &mut self.convoys[number];
+        let mut list = |slot: StreamSlot| {
+            if !std::mem::replace(&mut self.streams[slot].is_listed, true) {
+                moved.streams.push(slot);
+            }
+        };
+        moved.has_moved = true;
+        visited.iter().copied().for_each(&mut list);
+        let Some(agenda) = agenda else {
+            return moved.sets.push((self.sets[members[0] as usize].id, position.settled));
+        };
+        let first = moved.sets.len();
+        while let Some(state) = agenda.pop_before(position.settled) {
+            match state {
+                Expiring::Tuples(slot) => list(slot),
+                Expiring::Set(id) => moved.sets.push((id, position.settled)),
+            }
+        }
+        // Separate convoys are visited in this order, which decides how the ids of watches and series are reused.
+        moved.sets[first..].sort_unstable_by(|a, b| b.cmp(a));
     }
 
     /// Encodes everything except the overall clock, which callers store separately. The result is empty before the
@@ -648,8 +708,9 @@ impl Watermarks {
             clocks.write(&mut origins);
         }
         writer.length(self.sets.len());
-        for StreamSetTime { id, position, .. } in &self.sets {
-            writer.write_u64(*id);
+        for set in &self.sets {
+            let position = &self.convoy(set).position;
+            writer.write_u64(set.id);
             [position.clocks.latest, position.watermark].into_iter().for_each(|time| writer.write_i64(time));
             position.write(&mut origins);
         }
@@ -709,8 +770,9 @@ impl Watermarks {
 
 #[derive(Debug, Default)]
 pub(crate) struct MovedWatermarks {
-    /// The stream sets, each with its new settled time.
+    pub(crate) has_moved: bool,
+    /// The moved stream sets whose state may expire, each with its new settled time.
     pub(crate) sets: SmallVec<(StreamSetId, i64), 2>,
-    /// The streams and the root paths that these stream sets name.
+    /// The streams and the root paths whose tuples may expire.
     pub(crate) streams: SmallVec<StreamSlot, 4>,
 }

@@ -76,6 +76,12 @@ impl AbsenceState {
         self.waiting.open_from(timers, watermarks, set, |id| self.watches.delay(id))
     }
 
+    /// A lower bound of [`Self::open_from`] for all stream sets.
+    #[inline]
+    pub(crate) fn earliest_open(&self, timers: &Timers) -> i64 {
+        if self.watches.delays.is_empty() { self.waiting.first_due(timers).unwrap_or(i64::MAX) } else { i64::MIN }
+    }
+
     #[inline]
     pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State, other_bytes: usize) -> AbsenceOperator<'s> {
         let AbsenceState { watches, waiting, .. } = self;

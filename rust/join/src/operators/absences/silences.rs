@@ -13,8 +13,8 @@ use crate::plan::absences::shapes::Awaited;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
 use crate::state::results::query_result::notification_id;
-use crate::time::StreamSetQueues;
 use crate::time::timers::{TIMER_BYTES, Timer};
+use crate::time::{Announcements, SetExpiries};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The silences that advances have reported: the end of each window, and a hash of the subscription and the key.
 #[derive(Debug, Default)]
-pub(crate) struct ReportedSilences(StreamSetQueues<(i64, u64)>);
+pub(crate) struct ReportedSilences(SetExpiries<u64>);
 
 impl ReportedSilences {
     #[inline]
@@ -30,9 +30,13 @@ impl ReportedSilences {
         self.0.count() == 0
     }
 
+    pub(crate) fn announced_expiries(&mut self) -> &mut Announcements {
+        self.0.announced()
+    }
+
     /// Forgets the silences whose windows end before `watermark`. All their timers must have fired.
     pub(crate) fn expire(&mut self, set: StreamSetId, watermark: i64) {
-        while let Some(first) = self.0.first(set).filter(|(end, _)| *end < watermark) {
+        while let Some(first) = self.0.first_before(set, watermark) {
             self.0.remove(set, first);
         }
     }

@@ -16,8 +16,8 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::results::query_result::OutputNodes;
 use crate::state::tuples::tuple::DocumentId;
-use crate::time::StreamSetQueues;
 use crate::time::timers::{TIMER_BYTES, Timer, TimerTask};
+use crate::time::{Announcements, SetExpiries};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::cache_lines::prefetch;
@@ -115,7 +115,7 @@ pub(crate) struct Watches {
     pub(super) waited: HashMap<WatchId, i64, FixedState>,
     pub(super) late: LateRequests,
     /// The `NEXT` watches without a timer, ordered by their `end`.
-    idle: StreamSetQueues<(i64, WatchId)>,
+    idle: SetExpiries<WatchId>,
     /// One entry for each pin that [`AbsenceOperator::release_unpinned`] is to remove.
     pub(crate) unpinned: Vec<TupleId>,
     /// For a reply and a left source, the tuple of that source with the reply's root node, if there is one. It saves
@@ -158,6 +158,10 @@ impl Watches {
         if let Some((_, id)) = self.by_tuple.get(left as usize).and_then(|entry| entry.watch) {
             self.by_id.prefetch(id);
         }
+    }
+
+    pub(crate) fn announced_expiries(&mut self) -> [&mut Announcements; 2] {
+        [self.idle.announced(), self.silences.announced_expiries()]
     }
 
     pub(super) fn delay(&self, id: WatchId) -> i64 {
@@ -327,13 +331,13 @@ impl AbsenceOperator<'_> {
                 self.state.timers.remove(watch.stream_set, timer);
                 self.waiting.held_timers.remove(watch.stream_set, timer);
             }
-            None => _ = self.watches.idle.remove(watch.stream_set, (watch.end, id)),
+            None => self.watches.idle.remove(watch.stream_set, (watch.end, id)),
         }
     }
 
     /// Removes the idle watches of a stream set that only a late document could concern.
     pub(crate) fn expire_idle_watches(&mut self, set: StreamSetId, watermark: i64) {
-        while let Some((_, id)) = self.watches.idle.first(set).filter(|(end, _)| *end < watermark) {
+        while let Some((_, id)) = self.watches.idle.first_before(set, watermark) {
             self.remove_watch(id);
         }
         self.release_unpinned();

@@ -13,7 +13,7 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
 use crate::state::uncertainty::missed::key_digests;
-use crate::time::StreamSetQueues;
+use crate::time::{Announcements, SetExpiries, StreamSetQueues};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -88,7 +88,7 @@ pub(crate) struct QuietLog {
     /// The time and the timeline of all held results.
     held: StreamSetQueues<(i64, TimelineKey)>,
     /// Each timeline, under the time at which to check whether its last period has ended.
-    expiry: StreamSetQueues<(i64, TimelineKey)>,
+    expiry: SetExpiries<TimelineKey>,
     /// For each stream set, the time before which no further result is expected.
     floors: BTreeMap<StreamSetId, i64>,
     pub(super) bytes: usize,
@@ -125,6 +125,7 @@ impl QuietLog {
             let timeline = Timeline::new(values, entry.time.saturating_add(limits.shortest_period));
             self.groups.entry(group).or_insert(limits);
             self.expiry.insert(limits.set, (timeline.expiry, key));
+            self.expiry.announced().push((limits.set, i64::MIN));
             self.bytes += timeline.memory_bytes();
             timeline
         });
@@ -257,6 +258,10 @@ impl QuietLog {
         Some(end)
     }
 
+    pub(super) fn announced_expiries(&mut self) -> &mut Announcements {
+        self.expiry.announced()
+    }
+
     /// Drops the timelines that can suppress no result from `floor` on. See [`Self::remove`] for `unheld`.
     pub(super) fn expire(
         &mut self,
@@ -266,7 +271,11 @@ impl QuietLog {
         unheld: &mut Vec<(StreamSetId, i64)>,
     ) {
         self.floors.insert(set, floor);
-        while let Some((_, key)) = self.expiry.first(set).filter(|(expiry, _)| *expiry < floor) {
+        if self.expiry.first(set).is_some() {
+            // The floor must follow each move, for pruning.
+            self.expiry.announced().push((set, i64::MIN));
+        }
+        while let Some((_, key)) = self.expiry.first_before(set, floor) {
             if self.requeue(population, key).is_none_or(|end| end < floor) {
                 self.remove(set, key, unheld);
             }

@@ -38,8 +38,8 @@ use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::PendingResult;
 use crate::state::uncertainty::missed::{KeyDigests, key_digests};
-use crate::time::StreamSetQueues;
 use crate::time::timers::{Timer, TimerTask, Timers};
+use crate::time::{Announcements, SetExpiries, StreamSetQueues};
 use burst::{Burst, NewQuietResult, QuietKey, QuietSubscription, RELEASED, is_registered, quiet_key};
 use log::{LoggedResult, QuietLog, UnstoredEntry};
 use sardonyx_index::bytes::{Read, Reader, Writer};
@@ -64,7 +64,7 @@ pub(crate) struct QuietPeriods {
     /// The start and the key of each burst that holds a notification. Each of these times has a timer.
     held: StreamSetQueues<(i64, QuietKey)>,
     /// The [`Burst::until`], the key and the start of each burst.
-    expiry: StreamSetQueues<(i64, QuietKey, i64)>,
+    expiry: SetExpiries<(QuietKey, i64)>,
     /// How many bursts the subscription with each id and version has.
     owners: BTreeMap<(Arc<str>, u64), u32>,
     /// The population version at the last `sync_with`.
@@ -161,7 +161,7 @@ impl QuietPeriods {
             self.held.insert(set, (start, key));
             timers.insert(set, timer(start));
         }
-        self.expiry.insert(set, (burst.until(), key, start));
+        self.expiry.insert(set, (burst.until(), (key, start)));
         update_count(&mut self.owners, &(burst.owner.id.clone(), since), true);
         self.bytes += burst.memory_bytes();
         self.bursts.insert((key, start), burst);
@@ -173,7 +173,7 @@ impl QuietPeriods {
         if self.held.remove(set, (start, key)) {
             self.update_timer(set, start, timers);
         }
-        self.expiry.remove(set, (burst.until(), key, start));
+        self.expiry.remove(set, (burst.until(), (key, start)));
         update_count(&mut self.owners, &(burst.owner.id.clone(), burst.owner.since), false);
         self.bytes -= burst.memory_bytes();
         Some(burst)
@@ -228,13 +228,17 @@ impl QuietPeriods {
         released
     }
 
+    pub(crate) fn announced_expiries(&mut self) -> [&mut Announcements; 2] {
+        [self.expiry.announced(), self.log.announced_expiries()]
+    }
+
     /// Drops the bursts that can suppress no result from `time` on, nor the result of an unfired timer.
     pub(crate) fn expire(&mut self, population: &Population, set: StreamSetId, time: i64, timers: &mut Timers) {
         let floor = timers.first_of(set).map_or(time, |timer| timer.due.min(time));
         let mut unheld = Vec::new();
         self.log.expire(population, set, floor, &mut unheld);
         unheld.into_iter().for_each(|(set, time)| self.update_timer(set, time, timers));
-        while let Some((_, key, start)) = self.expiry.first(set).filter(|(until, ..)| *until < floor) {
+        while let Some((_, (key, start))) = self.expiry.first_before(set, floor) {
             self.remove(key, start, timers);
         }
     }

@@ -15,8 +15,8 @@ use crate::plan::registration::change_log::{LogPosition, QueryChange};
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::totals::groupings::{Grouping, GroupingKey, Groupings};
 use crate::plan::totals::rising_index::TotalCondition;
-use crate::time::StreamSetQueues;
 use crate::time::timers::{Timer, TimerTask, Timers};
+use crate::time::{Announcements, SetExpiries};
 use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashTable};
 use std::collections::BTreeMap;
@@ -75,7 +75,7 @@ pub(crate) struct TotalState {
     /// The moments without rows at which an advance has reported a departure. They are kept apart because an earlier
     /// row does not reopen them. They only prevent a second report if the departure is evaluated again.
     pub(super) departed: BTreeMap<(SeriesId, i64), Moment>,
-    expiry: StreamSetQueues<(i64, SeriesId)>,
+    expiry: SetExpiries<SeriesId>,
     hasher: RandomState,
     /// Set if the state has possible losses from stored data.
     pub(crate) loss_aliases: Option<LossAliases>,
@@ -387,13 +387,17 @@ impl TotalState {
         }
     }
 
+    pub(crate) fn announced_expiries(&mut self) -> &mut Announcements {
+        self.expiry.announced()
+    }
+
     /// Trims the series that are due, but keeps all values that an unfired timer needs.
     pub(crate) fn expire(&mut self, set: StreamSetId, watermark: i64, timers: &mut Timers) {
-        if self.expiry.first(set).is_none_or(|(trim_at, _)| trim_at >= watermark) {
+        if self.expiry.first_before(set, watermark).is_none() {
             return;
         }
         let floor = timers.first_of(set).map_or(watermark, |timer| timer.due.min(watermark));
-        while let Some((_, id)) = self.expiry.first(set).filter(|(trim_at, _)| *trim_at < floor) {
+        while let Some((_, id)) = self.expiry.first_before(set, floor) {
             self.append_before(id, floor);
             self.expiry.remove(set, (std::mem::replace(&mut self.entries[id].trim_at, i64::MAX), id));
             self.trim(id, floor, timers);

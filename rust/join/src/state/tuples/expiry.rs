@@ -14,6 +14,8 @@ pub(crate) type ExpiryEntry = (i64, TupleId, u64);
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryQueues {
     pub(crate) queues: Vec<MinQueue<ExpiryEntry>>,
+    /// The first time of each queue in which it may have changed, until the engine takes it (`time/convoys.rs`).
+    pub(crate) announced: Vec<(StreamSlot, i64)>,
     /// Whether the state is too full to keep replies that could only make an absence uncertain.
     pub(crate) is_nearly_full: bool,
 }
@@ -28,12 +30,20 @@ impl ExpiryQueues {
         if self.queues.len() <= slot {
             self.queues.resize_with(slot + 1, MinQueue::default);
         }
+        if self.queues[slot].first().is_none_or(|(first, ..)| until < *first) {
+            self.announced.push((slot, until));
+        }
         self.queues[slot].push((until, tuple, serial));
     }
 
-    /// Removes a tuple that `watermark` has passed, and returns its id and serial.
+    /// Removes a tuple that `watermark` has passed, and returns its id and serial. Otherwise announces the next.
     pub(crate) fn pop(&mut self, slot: StreamSlot, watermark: i64) -> Option<(TupleId, u64)> {
-        self.queues.get_mut(slot)?.pop_if(|(until, ..)| *until < watermark).map(|(_, tuple, serial)| (tuple, serial))
+        let queue = self.queues.get_mut(slot)?;
+        let due = queue.pop_if(|(until, ..)| *until < watermark);
+        if due.is_none() {
+            self.announced.extend(queue.first().map(|(until, ..)| (slot, *until)));
+        }
+        due.map(|(_, tuple, serial)| (tuple, serial))
     }
 
     /// Removes the entries of the tuples after `last_serial`, when an attempt is undone.

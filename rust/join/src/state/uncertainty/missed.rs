@@ -16,7 +16,7 @@ use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
 use crate::plan::subscription::Subscription;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
-use crate::time::StreamSetQueues;
+use crate::time::{Announcements, SetExpiries};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
@@ -87,7 +87,7 @@ fn reader_name(
 pub(crate) struct MissedDocuments {
     readers: BTreeMap<ReaderName, PossibleLosses>,
     /// The time of each reader's next cleanup, with the reader's hash.
-    sweeps: StreamSetQueues<(i64, u64)>,
+    sweeps: SetExpiries<u64>,
     record_count: usize,
 }
 
@@ -132,9 +132,13 @@ impl MissedDocuments {
         }
     }
 
+    pub(crate) fn announced_expiries(&mut self) -> &mut Announcements {
+        self.sweeps.announced()
+    }
+
     /// Drops the records of a stream set that cannot affect a notification from `time` on.
     pub(crate) fn expire(&mut self, set: StreamSetId, time: i64) {
-        while let Some((_, name)) = self.sweeps.first(set).filter(|(sweep, _)| *sweep < time) {
+        while let Some((_, name)) = self.sweeps.first_before(set, time) {
             self.edit((set, name), |losses| losses.expire(time));
         }
     }
