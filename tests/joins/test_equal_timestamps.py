@@ -7,6 +7,7 @@ import pytest
 
 from sardonyx import Broker, Document, JoinSettings, Subscription
 from sardonyx.model import to_microseconds
+from tests.support.drivers.bucket_deadlines import Both
 from tests.support.drivers.join_buckets import Cluster
 
 START = datetime(2026, 5, 4, 9, tzinfo=UTC)
@@ -190,3 +191,53 @@ def test_stating_the_start_of_a_window_keeps_the_state(window, is_kept):
     broker.publish_many([document("order", 0, "order"), document("ship", 1, "ship")])
     broker.register("rule", chain.replace("1 h", window), language="xscl")
     assert len(broker.advance(END)) == is_kept
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("operator", ["FOLLOWED", "PRECEDED"])
+@pytest.mark.parametrize("condition", ["x != y", "abs(x - y) < 1000", "x - y < 1000 and 1000 > y - x"])
+def test_many_documents_of_one_key_and_timestamp_cost_no_quadratic_work(condition, operator, order):
+    def work(count):
+        broker = joining(rule=f"{LEFT} NOT {operator} BY{{a = b WHERE {condition}, 1 h}} {RIGHT}")
+        for n in range(count)[::order]:
+            broker.publish(document(f"{n:03}", 0, n=n))
+        unanswered = count - 1 if operator == "FOLLOWED" else 0
+        assert [each.documents for each in broker.advance(END)] == [(f"{unanswered:03}",)]
+        return broker.joins.stats()["join_work"]
+
+    assert work(400) < 2.3 * work(200)
+
+
+@pytest.mark.parametrize(
+    ("condition", "holds"),
+    [
+        ("x - y < 3 and y - x < 9", lambda x, y: -9 < x - y < 3),
+        ("x - y > 0", lambda x, y: x > y),
+        ("abs(x - y) < y", lambda x, y: abs(x - y) < y),
+        ("abs(x - y) < 3", lambda x, y: abs(x - y) < 3),
+        ("x + y = 150 or x = y", lambda x, y: x + y == 150 or x == y),
+    ],
+)
+def test_ids_order_only_the_mutual_pairs_of_a_hot_key(condition, holds):
+    values = list(enumerate(random.Random(0).choices(range(200), k=150)))
+    query = f"{LEFT} NOT FOLLOWED BY{{a = b WHERE {condition}, 1 h}} {RIGHT}"
+    assert notified(query, *(document(f"{i:03}", 0, n=x) for i, x in values)) == [
+        (f"{i:03}",) for i, x in values if not any(holds(x, y) and (i < j or not holds(y, x)) for j, y in values)
+    ]
+
+
+def test_an_unreadable_value_of_a_hot_key_marks_an_absence_whatever_its_id():
+    broker = joining(rule=f"{LEFT} NOT FOLLOWED BY{{a = b WHERE abs(x - y) < 1000, 1 h}} {RIGHT}")
+    for n in range(150):
+        broker.publish(document(f"{n:03}", 0, n="many" if n == 3 else n))
+    assert {each.documents[0]: each.uncertainty for each in broker.advance(END)}["149"] == "unreadable_value"
+
+
+@pytest.mark.parametrize("operator", ["FOLLOWED", "PRECEDED"])
+def test_buckets_order_the_documents_of_a_hot_key_by_their_ids(tmp_path, operator):
+    both = Both(tmp_path, f"{LEFT} NOT {operator} BY{{a = b WHERE abs(x - y) < 2, 1 h}} {RIGHT}", buckets=2)
+    rng = random.Random(0)
+    documents = [document(f"{n:03}", 0, n=rng.randrange(150)) for n in rng.sample(range(180), 180)]
+    for start in range(0, 180, 60):
+        both.publish(documents[start : start + 60])
+    assert both.advance(to_microseconds(END))

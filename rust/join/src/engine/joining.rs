@@ -328,7 +328,7 @@ impl Engine {
         }
         let limits = BudgetLimits { cost: u64::MAX, output: u64::MAX, state: u64::MAX, room: u64::MAX };
         let mut budget = Budget::new(population, limits, Vec::new());
-        loaded.sort_by_key(|id| self.state.tuples[*id].time);
+        loaded.sort_by_key(|id| (self.state.tuples[*id].time, self.state.tuples[*id].serial));
         for id in loaded {
             let mut rows = DocumentRows::default();
             rows.add_tuple(population, &self.state, &self.state.tuples[id], &mut budget);

@@ -21,7 +21,7 @@ use crate::plan::query::{STRICTLY_LATER, TwinRule};
 use crate::state::State;
 use crate::state::hot_keys::key_index::{IndexNode, IndexPurpose, KeyIndex, Regrouping};
 use crate::state::hot_keys::summary_pairs::{NewTuple, SummaryPair};
-use crate::state::tuples::tuple::Tuple;
+use crate::state::tuples::tuple::{DocumentId, Tuple};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,6 +59,9 @@ impl<'p> QueriesBetween<'p> {
             if shape.is_look_back && shape.is_reflexive && shape.twin_rule == TwinRule::Heartbeats && min_gap >= 0 {
                 return false;
             }
+            if (min_gap, max_gap) == (0, 0) && is_ruled_out_by_ids(shape, pairs) {
+                return false;
+            }
             let bounds = &shape.members.corners().0[shape.first_condition_axis()..];
             shape.form.as_ref().is_none_or(|form| {
                 let (may_hold, cost) = pairs.may_satisfy(form, shape.terms.as_ref(), bounds, true);
@@ -76,6 +79,16 @@ impl<'p> QueriesBetween<'p> {
         }
         shape.is_some()
     }
+}
+
+/// Returns true only if the order of ids keeps all these pairs, which have one timestamp, from answering an absence.
+fn is_ruled_out_by_ids(shape: &Shape, pairs: SummaryPair<'_>) -> bool {
+    let (Some([first_left, last_left]), Some([first_right, last_right])) = (&pairs.left.ids, &pairs.right.ids) else {
+        return false;
+    };
+    shape.is_always_mutual()
+        && if shape.is_look_back { last_left < first_right } else { last_right < first_left }
+        && shape.form.as_ref().is_some_and(|form| pairs.reads_only_numbers(form))
 }
 
 /// Returns false only if no query of a shape accepts both a left and a right tuple of the pairs.
@@ -102,9 +115,25 @@ fn may_accept(state: &State, shape: &Shape, pairs: SummaryPair<'_>) -> bool {
     is_found
 }
 
-/// Whether a left tuple is sure to have opened its watches before the right tuple with this timestamp and serial.
-fn is_watched(left: &Tuple, time: i64, serial: u64) -> bool {
-    left.time < time && left.serial < serial
+/// The place of a right tuple in the order in which tuples are shown to the watches.
+#[derive(Clone, Copy)]
+struct Arrival {
+    time: i64,
+    serial: u64,
+    document: DocumentId,
+}
+
+impl Arrival {
+    fn of(right: &Tuple) -> Arrival {
+        Arrival { time: right.time, serial: right.serial, document: right.roots[0].document }
+    }
+
+    /// Whether a left tuple is sure to have opened its watches before. At one timestamp, the serials do not tell that
+    /// for partial matches, nor within one document.
+    fn follows(self, left: &Tuple) -> bool {
+        let is_other_document = matches!(&left.roots[..], [root] if root.document != self.document);
+        left.serial < self.serial && (left.time < self.time || (left.time == self.time && is_other_document))
+    }
 }
 
 impl AbsenceOperator<'_> {
@@ -216,9 +245,10 @@ impl AbsenceOperator<'_> {
         gaps: (i64, i64),
     ) {
         let tuple = &self.state.tuples[right];
-        let (reply, time, serial) = (NewTuple::new(population, self.state, tuple, false), tuple.time, tuple.serial);
-        let is_needed =
-            |id, left: &Tuple| !is_watched(left, time, serial) || self.watches.find(id, queries.awaited).is_some();
+        let arrival = Arrival::of(tuple);
+        let reply = NewTuple::new(population, self.state, tuple, false);
+        let time = tuple.time;
+        let is_needed = |id, left: &Tuple| !arrival.follows(left) || self.watches.find(id, queries.awaited).is_some();
         let mut index = self.state.take_index(population, key, IndexPurpose::Awaiting(queries.awaited), is_needed);
         let mut allowance = Allowance(self.state.settings.cost_limit);
         let mut unreached = SmallVec::<*const Shape, 4>::new();
@@ -275,7 +305,8 @@ impl AbsenceOperator<'_> {
         }
         self.offer_to_watch(population, (left, queries.awaited), right);
         let (request, reply) = (&self.state.tuples[left], &self.state.tuples[right]);
-        if is_watched(request, reply.time, reply.serial) {
+        let is_watched = Arrival::of(reply).follows(request);
+        if is_watched && (request.time < reply.time || self.waits_until(left, queries).is_none()) {
             let until = self.waits_until(left, queries);
             index.narrow(position, until.map(|until| (i64::MIN, until)));
             until.filter(|until| reply.time <= *until)?;
@@ -302,7 +333,13 @@ impl AbsenceOperator<'_> {
             return;
         }
         let (tuple, awaited) = (&self.state.tuples[left], queries.awaited);
-        let (request, time) = (NewTuple::new(population, self.state, tuple, true), tuple.time);
+        let time = tuple.time;
+        // A request that has waited in an input may precede the documents of its own timestamp.
+        let request = if tuple.source == awaited.source && self.watches.waited.is_empty() {
+            NewTuple::of_summary(self.state.summary_with_ids(population, tuple), true)
+        } else {
+            NewTuple::new(population, self.state, tuple, true)
+        };
         let mut index =
             self.state.take_index(population, key, IndexPurpose::AwaitedBy(tuple.source, awaited), |_, _| true);
         let (mut from, mut open, mut idle_visits) = (0, None, 0);

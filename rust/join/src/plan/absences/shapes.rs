@@ -61,6 +61,8 @@ pub(crate) struct Shape {
     /// The axes are the window, the version and the minimum gap, followed by the bounds of the left block, the right
     /// block and the condition.
     pub(crate) members: MemberTree<ShapeMember>,
+    /// The number of members whose condition is not known to be symmetric.
+    asymmetric_count: usize,
     stable_names: OnceLock<[Vec<StableName>; 2]>,
     /// The answers of [`Self::drop_implied_sets`] for the current members, by a hash of the sets and their axes.
     implications: Arc<Mutex<HashMap<u128, bool, FixedState>>>,
@@ -105,19 +107,31 @@ impl Shape {
             twin_rule: query.key.twin_rule(),
             mirrored_inputs: query.key.mirrored_inputs.clone(),
             members,
+            asymmetric_count: 0,
             stable_names: OnceLock::new(),
             implications: Arc::default(),
         };
-        items.into_iter().for_each(|member| shape.count_terms(population, member, true));
+        items.into_iter().for_each(|member| shape.count_condition(population, member, true));
         shape
     }
 
-    fn count_terms(&mut self, population: &Population, member: ShapeMember, is_added: bool) {
-        if let Some(terms) = &mut self.terms
-            && let Some(condition) = &population.queries()[member.query].key.condition
-        {
+    fn count_condition(&mut self, population: &Population, member: ShapeMember, is_added: bool) {
+        let Some(condition) = &population.queries()[member.query].key.condition else { return };
+        if let Some(terms) = &mut self.terms {
             terms.count(condition, is_added);
         }
+        if !condition.is_symmetric {
+            self.asymmetric_count = if is_added { self.asymmetric_count + 1 } else { self.asymmetric_count - 1 };
+        }
+    }
+
+    /// Whether two documents of one source and one timestamp always answer each other or neither does, so that only
+    /// the order of their ids can make one the partner.
+    pub(crate) fn is_always_mutual(&self) -> bool {
+        self.twin_rule == TwinRule::ByIds
+            && self.is_reflexive
+            && self.asymmetric_count == 0
+            && self.left.mention_position.is_none()
     }
 
     /// Removes the sets of a right row that admit all members which the sets of the left row admit.
@@ -346,11 +360,11 @@ impl WatchPlan {
             Some(shape) if is_added => {
                 shape.members.insert(member, &point);
                 shape.implications = Arc::default();
-                shape.count_terms(population, member, true);
+                shape.count_condition(population, member, true);
             }
             Some(shape) => {
                 if shape.members.remove(&|other| *other == member, &point) {
-                    shape.count_terms(population, member, false);
+                    shape.count_condition(population, member, false);
                 }
             }
             None => shapes.extend(is_added.then(|| Arc::new(Shape::new(population, &[(member, since)])))),

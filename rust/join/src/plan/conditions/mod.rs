@@ -216,6 +216,8 @@ pub struct Condition {
     pub(super) constants: Box<[IndexedConstant]>,
     /// Set if the form has unindexed constants. Searches then use the terms, whereas proofs and stable names use the form.
     split: Option<Arc<SplitCondition>>,
+    /// See `expression/symmetry.rs`.
+    pub(crate) is_symmetric: bool,
 }
 
 impl PartialEq for Condition {
@@ -244,6 +246,7 @@ impl Condition {
 
     /// Separates the form of an expression from its indexed constants.
     fn of_form(mut expression: Expression, inputs: Box<[ConditionInput]>) -> Condition {
+        let is_symmetric = expression.is_symmetric(&inputs);
         let (mut comparisons, mut others, mut constants) = (Vec::new(), Vec::new(), Vec::new());
         for conjunct in expression.conjuncts() {
             let Some(comparison) = IndexedComparison::from_conjunct(&expression, conjunct) else {
@@ -268,7 +271,7 @@ impl Condition {
             conjunct_inputs: OnceLock::new(),
             projections: OnceLock::new(),
         };
-        Condition { form: Arc::new(form), constants: constants.into(), split: None }
+        Condition { form: Arc::new(form), constants: constants.into(), split: None, is_symmetric }
     }
 
     fn terms(&self) -> &[Term] {

@@ -98,6 +98,12 @@ impl Form {
         })
     }
 
+    /// Returns true only if each input of XPath 3.1 is one number in all pairs. A symmetric condition then cannot fail.
+    pub(crate) fn reads_only_numbers(&self, inputs: &InputSummaries<'_>) -> bool {
+        let mut values = self.expression.xpath3_inputs().map(|input| inputs.summaries[input].interval);
+        values.all(|values| values.read_as(AtomicType::Double).is_some_and(|numbers| !numbers.has_nan))
+    }
+
     /// The number of *axes*, by which tuples can be sorted: the projections, followed by the inputs.
     pub(crate) fn axis_count(&self) -> usize {
         self.projections().len() + self.inputs.len()

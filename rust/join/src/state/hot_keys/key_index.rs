@@ -274,7 +274,9 @@ impl State {
         });
         for (id, serial) in index.tuples.split_off(index.levels[0].len()) {
             if let Some(tuple) = self.tuples.get(id).filter(|tuple| tuple.serial == serial && is_needed(id, tuple)) {
-                index.push((id, serial), self.summary(population, tuple));
+                let is_own_kind = matches!(purpose, IndexPurpose::AwaitedBy(left, _) if left == tuple.source);
+                let summarise = if is_own_kind { Self::summary_with_ids } else { Self::summary };
+                index.push((id, serial), summarise(self, population, tuple));
             }
         }
         index

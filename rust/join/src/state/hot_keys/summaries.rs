@@ -9,6 +9,7 @@ use crate::plan::population::Population;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
 use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// The values of a larger tuple are not summarised, since that tuple may be in an index for each of its values.
 const MAX_CELLS: usize = 64;
@@ -31,6 +32,8 @@ pub(crate) struct TupleSummary {
     pub(super) has_unsummarised: bool,
     /// For watches of `NEXT` in a group: up to this timestamp, a right tuple may replace a partner.
     pub(crate) contested_until: i64,
+    /// The smallest and the largest document id, if [`State::summary_with_ids`] has summarised the tuples.
+    pub(crate) ids: Option<[Arc<str>; 2]>,
     /// For a single left tuple, the visits that have not changed its watch.
     pub(super) idle_visits: u32,
 }
@@ -48,6 +51,7 @@ impl TupleSummary {
             values: SmallVec::new(),
             has_unsummarised: false,
             contested_until: i64::MIN,
+            ids: None,
             idle_visits: 0,
         }
     }
@@ -67,6 +71,15 @@ impl TupleSummary {
         self.min_since = self.min_since.min(other.min_since);
         self.has_unsummarised |= other.has_unsummarised;
         (self.count, self.max_version) = (self.count + other.count, self.max_version.max(other.max_version));
+        if let Some([first, last]) = &other.ids {
+            let [min, max] = self.ids.get_or_insert_with(|| [first.clone(), last.clone()]);
+            if first < min {
+                min.clone_from(first);
+            }
+            if last > max {
+                max.clone_from(last);
+            }
+        }
         other.values.iter().for_each(|(operand, values)| self.add_values(*operand, values));
         for (operand, measure) in other.measures.iter().cloned() {
             match self.measures.binary_search_by_key(&operand, |(stored, _)| *stored) {
@@ -129,6 +142,12 @@ fn widen(known: &mut Measure, other: Measure) {
 }
 
 impl State {
+    /// Like [`Self::summary`], for a tuple of one document.
+    pub(crate) fn summary_with_ids(&self, population: &Population, tuple: &Tuple) -> TupleSummary {
+        let id = &self.documents[tuple.roots[0].document].id;
+        TupleSummary { ids: Some([id.clone(), id.clone()]), ..self.summary(population, tuple) }
+    }
+
     pub(crate) fn summary(&self, population: &Population, tuple: &Tuple) -> TupleSummary {
         let mut summary = TupleSummary {
             earliest: tuple.time,

@@ -149,6 +149,13 @@ impl SummaryPair<'_> {
         })
     }
 
+    /// Returns [`Form::reads_only_numbers`] for these pairs.
+    pub(crate) fn reads_only_numbers(&self, form: &Form) -> bool {
+        !self.left.has_unsummarised
+            && !self.right.has_unsummarised
+            && self.inputs(form, &|_| None).is_some_and(|inputs| form.reads_only_numbers(&inputs))
+    }
+
     /// Returns [`Form::axis_range`] for the stored tuples.
     pub(super) fn axis_range(&self, form: &Form, axis: usize) -> Option<(f64, f64)> {
         let inputs = InputSummaries { projected: Some(self), ..self.inputs(form, &|_| None)? };

@@ -10,6 +10,7 @@
 mod conversions;
 mod lowering;
 mod source;
+mod symmetry;
 mod xpath3;
 
 pub(crate) use conversions::{Conversion, ExpectedTexts};
