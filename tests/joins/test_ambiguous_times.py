@@ -245,6 +245,39 @@ def test_a_date_beside_a_time_pairs_where_the_window_decides(publish, query, tim
     assert (len(pairs), letters) == (1, [])
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(
+    ("query", "request_time", "later", "mark"),
+    [
+        (UNANSWERED, "2026-05-04", event("ack", "2026-05-04T09:00:00Z", 2), "unread_input"),
+        (UNANSWERED, "2026-05-04", event("stock", "2026-05-04T09:00:00Z"), "unread_input"),
+        (UNANSWERED, "2026-05-04", event("stock", "2026-05-04T09:00:00"), "unread_input"),
+        (UNANSWERED, "2026-05-04T00:00:00", event("ack", "2026-05-04T09:00:00Z", 2), "unread_input"),
+        (UNANSWERED + " QUIET{a, 1 min}", "2026-05-04", event("ack", "2026-05-04T09:00:00Z", 2), "unread_input"),
+        (
+            UNANSWERED.replace("FOLLOWED", "PRECEDED"),
+            "2026-05-04",
+            event("ack", "2026-05-04T09:00Z", 2),
+            "unread_input",
+        ),
+        (UNANSWERED, "2026-05-04", event("ack", "2026-05-05", 2), None),
+        (UNANSWERED, "2026-05-04T00:00:00", event("ack", "2026-05-04T09:00:00", 2), None),
+        (UNANSWERED, "2026-05-04T00:00:00Z", event("ack", "2026-05-04T09:00:00Z", 2), None),
+        (UNANSWERED.replace("1 h", "1 d"), "2026-05-04", event("ack", "2026-05-05T09:00:00Z", 2), None),
+    ],
+)
+def test_the_absence_of_a_date_is_marked_if_a_time_of_that_day_may_answer_it(
+    query, request_time, later, mark, restarts
+):
+    broker = joining(query)
+    broker.register("longer", query.replace("1 h", "2 d").replace("1 d", "2 d"), language="xscl")
+    broker.publish(event("sent", request_time))
+    if restarts:
+        broker.joins.restore(broker.joins.save())
+    assert [each.uncertainty for each in broker.publish(later) if each.subscription_id == "join"] == [mark]
+    assert all(each.uncertainty is None for each in broker.advance(timedelta(days=9)))
+
+
 def test_the_real_clock_waits_for_replies_that_are_out_of_order():
     broker = joining()
     broker.publish(event("sent", from_now(hours=-1, seconds=-20).isoformat()))

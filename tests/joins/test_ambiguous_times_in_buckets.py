@@ -75,3 +75,16 @@ def test_a_later_batch_finds_the_date_of_its_day(tmp_path):
     batches = [[event("ack", "2026-05-04")], *([event("sent", "2026-05-04T14:00:00Z", key)] for key in (2, 1))]
     (row,) = rows_of(tmp_path, UNANSWERED.replace("NOT ", ""), batches)
     assert (row["document_id"], "only the date" in row["error"]["message"]) == ("sent 1", True)
+
+
+@pytest.mark.parametrize(
+    ("later", "mark"),
+    [
+        (event("ack", "2026-05-04T09:00:00Z", 2), "unread_input"),
+        (event("stock", "2026-05-04T09:00:00Z"), "unread_input"),
+        (event("stock", "2026-05-04T09:00:00"), "unread_input"),
+        (event("ack", "2026-05-05", 2), None),
+    ],
+)
+def test_the_absence_of_a_date_is_marked_if_a_time_of_that_day_may_answer_it(tmp_path, later, mark):
+    assert marks(rows_of(tmp_path, UNANSWERED, [[event("sent", "2026-05-04")], [later]])) == {"sent 1": mark}

@@ -113,14 +113,26 @@ impl SeenForms {
         self.has_flag(&[set], HAS_DATES | HAS_MIDNIGHTS) && !self.has_times_of_day(&[set])
     }
 
-    /// Whether a time of this form may be a date that has a time of day beside it in some stream sets, or the reverse.
+    pub(crate) fn has_recorded_times_of_day(&self, set: StreamSetId) -> bool {
+        let has_latest = |forms: &SetForms| forms.latest_instant != NEVER || forms.latest_local != NEVER;
+        self.any(&[set], has_latest)
+    }
+
+    fn has_zoned_times(&self, sets: &[StreamSetId]) -> bool {
+        self.any(sets, |forms| forms.latest_instant != NEVER) && !self.has_flag(sets, KEEPS_UTC)
+    }
+
     /// Among local times, a midnight is a time like the others.
+    pub(crate) fn has_dates(&self, sets: &[StreamSetId]) -> bool {
+        self.has_flag(sets, HAS_DATES) || (self.has_flag(sets, HAS_MIDNIGHTS) && self.has_zoned_times(sets))
+    }
+
+    /// Whether a time of this form may be a date that has a time of day beside it in some stream sets, or the reverse.
     pub(crate) fn meets_other_precision(&self, sets: &[StreamSetId], form: TimeForm) -> bool {
-        let has_instants = || self.any(sets, |forms| forms.latest_instant != NEVER) && !self.has_flag(sets, KEEPS_UTC);
         match form {
             TimeForm::Date => self.has_times_of_day(sets),
-            TimeForm::Midnight => has_instants(),
-            _ => self.has_flag(sets, HAS_DATES) || (self.has_flag(sets, HAS_MIDNIGHTS) && has_instants()),
+            TimeForm::Midnight => self.has_zoned_times(sets),
+            _ => self.has_dates(sets),
         }
     }
 
@@ -151,6 +163,8 @@ impl SeenForms {
                     forms.flags |= HAS_TIMES_OF_DAY;
                 }
             }
+            // Even if no stream set reads it, such a time may fire the deadline of a date.
+            TimeForm::Local => self.flags |= HAS_TIMES_OF_DAY,
             TimeForm::Count => self.add_flags(sets, HAS_COUNTS),
             TimeForm::Date => self.add_flags(sets, HAS_DATES),
             TimeForm::Midnight => self.add_flags(sets, HAS_MIDNIGHTS),

@@ -18,6 +18,7 @@ use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::operators::timer_output::{Silence, TimerOutput};
 use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember};
 use crate::plan::budget::ExceededLimit;
+use crate::plan::identity::stable_names::StableNames;
 use crate::plan::parts::QueryId;
 use crate::plan::patterns::bounds::Bound;
 use crate::plan::population::Population;
@@ -322,6 +323,7 @@ impl AbsenceOperator<'_> {
         let without_late_request = Self::certain_members(case, row_match, elapsed, |other| other.is_late_request())?;
         let (mut unknown_partners, time) =
             (self.unknown_partners(case, watch, elapsed)?, self.state.tuples[watch.left].time);
+        let is_open_date = right.is_none() && self.is_open_date(population, case, watch, elapsed);
         verdict.results.extend(members.iter().map(|&(member, since)| {
             let [is_tied, has_late_request] = [&untied, &without_late_request].map(|certain| {
                 certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err())
@@ -338,6 +340,7 @@ impl AbsenceOperator<'_> {
                 }
                 None => {
                     has_late_request
+                        || is_open_date
                         || self.state.may_lack_derived(population, query.right, &times)
                         || (self.state.is_behind_ended_hold(*times.start())
                             && self.has_unjoined_partner(population, case, UnjoinedPartner::Late, bounds, &times))
@@ -449,6 +452,15 @@ impl AbsenceOperator<'_> {
             let reason = FailureReason::UnreadableInWhere { left, error: error.clone() };
             fired.failures.push(Failure { document_id: Some(partner.clone()), ..Failure::new(0, id.clone(), reason) });
         }
+    }
+
+    /// Whether the request of a case states only a date, whose day outlasts the window (`state/uncertainty/dates.rs`).
+    pub(super) fn is_open_date(&self, population: &Population, case: &Case<'_>, watch: &Watch, window: i64) -> bool {
+        let Some(row) = case.row.filter(|_| !self.state.dates.is_empty()) else { return false };
+        let mut names = StableNames::new(population);
+        let operands = case.shape.left.key_operands().map(|operand| names.operand(operand));
+        let key = operands.zip(case.shape.left.key(row).iter().copied());
+        self.state.may_be_answered_on_its_date(watch.stream_set, (self.state.tuples[watch.left].time, window), key)
     }
 
     /// Whether an unjoined document within `times` may have matched a right block with these bounds, and the key of the

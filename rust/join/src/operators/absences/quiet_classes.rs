@@ -199,6 +199,7 @@ impl AbsenceOperator<'_> {
             || case.shape.left.mention_position.is_some()
             || (self.watches.pair_marks.is_some() && !outputs_its_key(population, &query.key))
             || self.may_lack_partner(population, case, watch, &query.key, (key, right))
+            || (right.is_none() && self.is_open_date(population, case, watch, elapsed))
         {
             return Some(false);
         }

@@ -41,7 +41,7 @@ impl RowLayout {
         self.nodes.iter().map(|(pattern_node, _)| *pattern_node)
     }
 
-    pub(super) fn key_operands(&self) -> impl Iterator<Item = OperandId> {
+    pub(crate) fn key_operands(&self) -> impl Iterator<Item = OperandId> {
         self.operands[..self.key_count].iter().map(|(operand, _)| *operand)
     }
 

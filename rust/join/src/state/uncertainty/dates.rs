@@ -4,17 +4,22 @@
 //! two such documents have one key, and another time on that date would make them partners, the join gets a failure,
 //! and its absence is marked. On different days, the midnight decides.
 //!
+//! A window that starts at a date may end before its day does, and so before such a partner arrives. Beside times of
+//! day, its absence is marked in any case.
+//!
 //! The tuple of a date may have expired when the time comes, so the keys of dates are kept until their day ends. They
 //! are apart from the other possible losses, which must stay empty for data that has only dates.
 
 use super::possible_losses::{PossibleLoss, UnjoinedPartner, value_subject};
 use crate::extract::witnesses::{Witness, WitnessValue};
+use crate::ids::ValueId;
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::{EdgeId, OperandId};
 use crate::plan::patterns::bounds::Bound;
 use crate::plan::patterns::measures::OMITTED;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey};
+use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
 use crate::state::results::failure::{Failure, FailureReason};
@@ -28,6 +33,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const STATE_BYTES_PER_RECORD: usize = 1024;
 /// A date is compared with this many tuples of a hot key.
 const MAX_POSTINGS: usize = 1024;
+/// The length of the day on which daylight saving time begins.
+const SHORT_DAY_US: i64 = DAY_US / 24 * 23;
 
 /// Another document of the same day: whether it is on the left side, and its timestamp.
 type Neighbour = (bool, i64);
@@ -83,6 +90,31 @@ impl State {
             return Vec::new();
         }
         if self.watermarks.forms.is_mixed() { self.undecided_partners(population, arrived, number) } else { Vec::new() }
+    }
+
+    /// Whether a request with this timestamp and key states only a date, and a reply of that day may have a time of day
+    /// after the end of the window.
+    #[inline]
+    pub(crate) fn may_be_answered_on_its_date(
+        &self,
+        set: StreamSetId,
+        (time, window): (i64, i64),
+        mut key: impl Iterator<Item = (StableName, ValueId)>,
+    ) -> bool {
+        if window >= DAY_US - 1 {
+            return false;
+        }
+        let is_date = |(name, value): (StableName, ValueId)| {
+            let subjects = [value_subject(&name, self.values.key(value)), any_value_subject(&name)];
+            subjects
+                .into_iter()
+                .any(|subject| self.dates.find(subject, time..=time).is_some_and(|date| date.from == time))
+        };
+        // A document that the join does not read shows its time of day only in the clock.
+        let clock = self.watermarks.set(set).and_then(|set| self.watermarks.clock_of(set)).unwrap_or(time);
+        let is_within_day = time < clock && clock < time + DAY_US && clock != time + SHORT_DAY_US;
+        let forms = &self.watermarks.forms;
+        forms.has_dates(&[set]) && (is_within_day || forms.has_recorded_times_of_day(set)) && key.all(is_date)
     }
 
     fn record_date(&mut self, population: &Population, arrived: &ArrivedDocument<'_>) {
