@@ -218,6 +218,12 @@ def python(folder, variables, *arguments):
     return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=560)
 
 
+def script(folder, text):
+    """A file with the program. pyspark-client takes `python -c` for a run of its own doctests, and exits."""
+    (folder / "program.py").write_text(text)
+    return "program.py"
+
+
 def answers(done):
     """What `PROGRAM` printed, after the checks that hold for every kind of session."""
     assert done.returncode == 0, done.stderr[-3000:]
@@ -238,7 +244,7 @@ def answers(done):
 @pytest.mark.spark
 @pytest.mark.parametrize("executors", [1, pytest.param(2, marks=pytest.mark.soak)])
 def test_the_index_travels_to_separate_executors(tmp_path, executors):
-    said = answers(python(tmp_path, {}, "-c", PROGRAM, f"local-cluster[{executors},1,1100]"))
+    said = answers(python(tmp_path, {}, script(tmp_path, PROGRAM), f"local-cluster[{executors},1,1100]"))
     assert len(said["folders"]) == executors, "each executor has a folder of its own"
     assert said["driver"] not in said["folders"]
 
@@ -246,7 +252,8 @@ def test_the_index_travels_to_separate_executors(tmp_path, executors):
 @pytest.mark.spark
 @pytest.mark.parametrize("client", CLIENTS)
 def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
-    said = answers(python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", PROGRAM, "connect"))
+    variables = client_variables(client) | {"SPARK_REMOTE": server}
+    said = answers(python(tmp_path, variables, script(tmp_path, PROGRAM), "connect"))
     assert said["has_jvm"] == (client == "pyspark")
     assert (tmp_path / "streamed").read_text().splitlines() == ["0 first", "0", "1 second", "1 follows follows"]
     assert said["records"] == ["<a>1</a>", "<a>2</a>"]
@@ -256,7 +263,7 @@ def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
 @pytest.mark.spark
 @pytest.mark.parametrize("client", CLIENTS)
 def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
-    done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", CLASSIC_ONLY)
+    done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, script(tmp_path, CLASSIC_ONLY))
     assert done.returncode == 0, done.stderr[-3000:]
 
 
@@ -264,7 +271,8 @@ def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
 @pytest.mark.soak
 @pytest.mark.parametrize("program", [READ, SKIPPED], ids=["rows", "skipped"])
 def test_files_are_read_on_connect(tmp_path, server, repository, program):
-    done = python(tmp_path, client_variables("pyspark-client") | {"SPARK_REMOTE": server}, "-c", program, repository)
+    variables = client_variables("pyspark-client") | {"SPARK_REMOTE": server}
+    done = python(tmp_path, variables, script(tmp_path, program), repository)
     assert done.returncode == 0, done.stderr[-3000:]
 
 
@@ -281,7 +289,7 @@ def test_results_and_fields_on_connect(spark, tmp_path, server):
         read_results(spark, tmp_path / name).orderBy("document_id").collect() for name in ("flat", "by_outcome", "old")
     )
     assert ([row.n for row in flat], [row.n for row in by_outcome], old) == ([7, None], [7, None], flat)
-    done = python(tmp_path, {"SPARK_REMOTE": server}, "-c", RESULTS)
+    done = python(tmp_path, {"SPARK_REMOTE": server}, script(tmp_path, RESULTS))
     assert done.returncode == 0, done.stderr[-3000:]
     assert done.stdout.splitlines() == [str(flat), str(by_outcome)]
 
@@ -308,5 +316,5 @@ def test_the_client_without_a_server_says_what_is_missing(tmp_path):
     done = python(tmp_path, variables, "-m", "sardonyx", "run", "--source", "in", "-s", "queries.txt")
     assert done.returncode == codes.FAILED
     assert "with the package pyspark instead of pyspark-client" in done.stderr
-    done = python(tmp_path, variables, "-c", "from sardonyx.spark import local_session; local_session()")
+    done = python(tmp_path, variables, script(tmp_path, "from sardonyx.spark import local_session; local_session()"))
     assert "SettingsError: pyspark-client cannot start Spark. Set SPARK_REMOTE" in done.stderr

@@ -216,13 +216,11 @@ class Player:
     def _load(self, _: Action) -> None:
         self.broker.save(self.index)
         self.broker = Broker.load(self.index, self.settings)
-        self._hearing({})
 
     def _move(self, action: Action) -> None:
-        """Into another broker, the state of joins included."""
+        """Into another broker, which is then given the state of joins again."""
         self._save_state(action)
-        self.broker.save(self.index)
-        self.broker = Broker.load(self.index, self.settings)
+        self._load(action)
         self.broker.restore_state(self.state)
 
     def _hearing(self, heard: dict[str, list[Document]]) -> None:
