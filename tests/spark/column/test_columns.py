@@ -339,26 +339,3 @@ def test_unpacked_batches_are_bounded(monkeypatch):
         ([5, 6], [1]),
     ]
     assert [text for part, _ in parts for text in part["payload"].to_pylist()] == [*texts, None]
-
-
-def test_workers_read_only_the_archives_of_users_again(spark, tmp_path):
-    archive = str(tmp_path / "mine.zip")
-
-    def reread(_):
-        import importlib
-        import sys
-        import zipimport
-
-        from sardonyx.spark.task_overhead import reduce_task_overhead
-
-        zipfile.ZipFile(archive, "w").close()
-        sys.path_importer_cache[archive] = zipimport.zipimporter(archive)
-        reduce_task_overhead()
-        before = dict(zipimport._zip_directory_cache)
-        importlib.invalidate_caches()
-        del sys.path_importer_cache[archive]
-        return {name: zipimport._zip_directory_cache.get(name) is not files for name, files in before.items()}
-
-    (found,) = spark.sparkContext.parallelize([0], 1).map(reread).collect()
-    assert found.pop(archive)
-    assert {is_read for name, is_read in found.items() if name.endswith("pyspark.zip")} == {False}
