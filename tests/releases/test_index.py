@@ -51,6 +51,12 @@ def trailer(content: bytes | bytearray) -> tuple[int, ...]:
     return struct.unpack("<3Q", content[-24:])
 
 
+def versions(path: Path) -> tuple[int, bytes]:
+    """The versions of the layout and of Unicode, in a file of format 12."""
+    content = path.read_bytes()
+    return trailer(content)[2], content[struct.unpack_from("<Q", content, HEADER_BYTES)[0] :][8:16]
+
+
 @pytest.mark.parametrize("load", [Broker.load, recompiled])
 def test_answers_and_open_joins(folder: Path, load: Any) -> None:
     files = {path: path.read_bytes() for path in folder.glob("*.*")}
@@ -105,8 +111,8 @@ def test_the_command_line_shows_and_converts(folder: Path) -> None:
 
     old = run("info", folder / "index.sdx")
     run("build", "-s", folder / "index.sdx", "-o", folder / "new.sdx")
-    was, now = (trailer((folder / name).read_bytes())[2] for name in ("index.sdx", "new.sdx"))
-    assert (old["format"], old["recompiled"]) == (FORMATS[folder.name], FORMATS[folder.name] < 12 or was < now)
+    is_outdated = FORMATS[folder.name] < 12 or versions(folder / "index.sdx") != versions(folder / "new.sdx")
+    assert (old["format"], old["recompiled"]) == (FORMATS[folder.name], is_outdated)
     new = run("info", folder / "new.sdx")
     assert (new["format"], new["recompiled"], new["mapped_bytes"]) == (12, False, new["bytes"])
     for load in (Broker.load, recompiled):
