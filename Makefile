@@ -216,7 +216,7 @@ test-rust: ## rust-lint and rust-tests, with their budget
 WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
 
 rust-tests: ## the tests of the Rust crates (the bindings are tested from Python)
-	$(PLAIN_ZSTD) $(CARGO) test --workspace --exclude sardonyx-py --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
+	$(PLAIN_ZSTD) $(CARGO) test --workspace --exclude sardonyx-py --locked --quiet --no-fail-fast $(if $(WITH_DATA),-- --include-ignored)
 	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
 
 costs: ## record the costs that the last run of each tier has measured; they decide which tests are cheap

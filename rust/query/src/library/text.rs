@@ -213,6 +213,7 @@ pub(super) fn fold_char(letter: char) -> char {
         '\u{1fd3}' => '\u{390}',
         '\u{1fe3}' => '\u{3b0}',
         '\u{fb05}' => '\u{fb06}',
+        '\u{1df95}' => 'ß',
         _ => {
             let upper = only(letter.to_uppercase()).unwrap_or(letter);
             only(upper.to_lowercase()).unwrap_or(upper)
