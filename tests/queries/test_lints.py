@@ -30,6 +30,8 @@ PLACES = {
 OLD, MODERN, ALL = list(PLACES)[:7], list(PLACES)[7:], list(PLACES)
 OF_NAMES = [place for place in ALL if place != "where itself"]
 """In a `WHERE`, a name is a variable, and one that nothing binds is refused."""
+DATELESS = [place for place in OLD if place != "where itself"]
+"""A `WHERE` orders dates; a predicate in XPath 1.0 does not."""
 LONG = "1234567890123456789"
 
 
@@ -63,7 +65,7 @@ CASES = [
     ("20 >= v > 10", "v <= 20 and v > 10", "15", "5", OLD),
     (f"v = {LONG}", f"'{LONG}'", LONG, LONG[:-1] + "8", ALL),
     (f"v = -{LONG}", f"'-{LONG}'", f"-{LONG}", f"-{LONG[:-1]}8", OLD),
-    ("v > '2026-01-01' or v = 'x'", "v[translate(., '-', '') > 20260101]", "2026-02-01", "2025-02-01", OLD),
+    ("v > '2026-01-01' or v = 'x'", "v[translate(., '-', '') > 20260101]", "2026-02-01", "2025-02-01", DATELESS),
     search("fox,owl,hare", "fox OR owl OR hare", "A fox", "A cat"),
     search("fox, owl, hare", "fox OR owl OR hare", "A fox", "A cat"),
     search('"red fox", owl', '"red fox" OR owl', "A red fox", "A fox"),
@@ -130,6 +132,10 @@ def test_a_warning_gives_the_spelling_that_was_meant(written, meant, found, miss
         (warning,), _ = outcome(place, written)
         assert f"`{meant}`" in warning.replace("./v", "v"), place
         assert outcome(place, whole, [found, missed]) == ([], [True, False]), place
+
+
+def test_a_date_in_a_where_needs_no_other_spelling():
+    assert outcome("where itself", "v > '2026-01-01' or v = 'x'", ["2026-02-01", "2025-02-01"]) == ([], [True, False])
 
 
 @pytest.mark.parametrize("place", ALL)

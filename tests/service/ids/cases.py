@@ -70,7 +70,7 @@ CASES = {
     "atom envelope": steps(atom(ALERT, alert("b")), profile="cap"),
     "kept envelope": steps(sbdh(invoice()), profile="ubl", clock="document"),
     "kept envelope, unwrap true": steps(sbdh(invoice()), profile="ubl", clock="document", unwrap=True),
-    "header": steps(HEADER + statement(), profile="camt"),
+    "header": steps(HEADER + statement(), profile="camt", clock="document"),
     "malformed": steps(ALERT[:-3], profile="cap"),
     "malformed envelope": steps(edxl(ALERT)[:-3], profile="cap"),
     "too large": steps(alert("a", NEAR * 1000), profile="cap"),
