@@ -22,6 +22,7 @@ ALLOWED = {
     "service/accounts/plain_words.py": "asks whether a text is only words, and so no query",
     "service/connectors/apprise/channel.py": "the query of a URL",
     "service/rules/coverage.py": "asks whether two whole queries are equal except for white space",
+    "service/rules/queries.py": "recognises the text that the form of rules has written, and no other query",
     "service/tenants/sizes.py": "an upper bound on memory, which must hold however the text is read",
     "subscriptions/hints.py": "guesses the language of a text that the core has refused, and whether a text is an id",
     "subscriptions/typography.py": "looks for single characters, and for the line of an error",

@@ -336,10 +336,11 @@ def test_saved_indexes_among_paths(tmp_path: Path) -> None:
 def test_no_python_function_is_called_for_each_line(tmp_path: Path) -> None:
     file = write(tmp_path / "paths.txt.gz", "".join(f"/nitf/body//p[@id = {n}]\n" for n in range(500_000)))
     next(iter(read(write(tmp_path / "one.txt.gz", "/a"))))  # lazy imports are not counted
-    with cProfile.Profile(builtins=False) as profile:
+    with cProfile.Profile() as profile:
         rows = sum(batch.table.num_rows for batch in read(file))
     assert rows == 500_000
-    assert sum(entry.callcount for entry in profile.getstats()) < rows / 10
+    in_python = [entry for entry in profile.getstats() if not isinstance(entry.code, str)]
+    assert 0 < sum(entry.callcount for entry in in_python) < rows / 10
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,9 @@ import re
 import shutil
 import subprocess
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import wraps
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -67,11 +68,17 @@ def linked_crates() -> Iterator[dict[str, Any]]:
                 pending.append(dependency["pkg"])
 
 
-def licence_texts(crate: dict[str, Any]) -> list[str]:
-    """The texts in a crate's licence files, including those of a C library that it bundles."""
+def _licence_files(crate: dict[str, Any]) -> list[Path]:
     files = sorted(Path(crate["manifest_path"]).parent.rglob("*"))
-    found = [file for file in files if _LICENCE_FILE.match(file.name) and file.is_file()]
-    if found:
+    return [file for file in files if _LICENCE_FILE.match(file.name) and file.is_file()]
+
+
+def licence_texts(crate: dict[str, Any], siblings: Iterable[dict[str, Any]] = ()) -> list[str]:
+    """The texts in a crate's licence files, including those of a C library that it bundles.
+
+    A crate without such files takes those of its `siblings`, which come from its repository under the same licence.
+    """
+    if found := _licence_files(crate) or [file for sibling in siblings for file in _licence_files(sibling)]:
         return [file.read_text(encoding="utf-8", errors="replace").strip() for file in found]
     expression = crate["license"] or ""
     if "Apache-2.0" in expression and " AND " not in expression:
@@ -82,10 +89,13 @@ def licence_texts(crate: dict[str, Any]) -> list[str]:
 def notices() -> str:
     """Each distinct licence text once, below the crates that have it."""
     crates_by_text: dict[str, list[str]] = defaultdict(list)
-    for crate in sorted(linked_crates(), key=lambda crate: (crate["name"], crate["version"])):
-        for text in dict.fromkeys(licence_texts(crate)):
+    crates = sorted(linked_crates(), key=itemgetter("name", "version"))
+    origin = itemgetter("repository", "license")
+    for crate in crates:
+        siblings = [other for other in crates if other["repository"] and origin(other) == origin(crate)]
+        for text in dict.fromkeys(licence_texts(crate, siblings)):
             crates_by_text[text].append(f"{crate['name']} {crate['version']} ({crate['license']})")
-    sections = ("\n".join(["=" * 100, *crates, "-" * 100, text, ""]) for text, crates in crates_by_text.items())
+    sections = ("\n".join(["=" * 100, *names, "-" * 100, text, ""]) for text, names in crates_by_text.items())
     return "\n".join([_INTRODUCTION, *sections])
 
 

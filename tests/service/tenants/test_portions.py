@@ -61,6 +61,11 @@ def test_small_results_take_few_calls(site, monkeypatch):
         tenant.subscribe("made", "<r>{/*/sku}</r>", language="xquery")
         tenant.subscribe("joined", JOIN, language="xscl")
     calls, join_in_step = [], _core.join_in_step
-    monkeypatch.setattr(_core, "join_in_step", lambda *given: calls.append(len(given[1])) or join_in_step(*given))
+
+    def counted(*given, **named):
+        calls.append(len(given[1]))
+        return join_in_step(*given, **named)
+
+    monkeypatch.setattr(_core, "join_in_step", counted)
     operator.publish_many("shop", {str(n): f"<order><sku>{n}</sku></order>" for n in range(300)})
     assert calls == [300]

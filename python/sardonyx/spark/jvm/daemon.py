@@ -49,7 +49,7 @@ def _serve_quietly(serve: Callable[..., int], *arguments: Any) -> int:
     try:
         return serve(*arguments)
     except BrokenPipeError:
-        return 1
+        os._exit(0)  # returning would close the buffered stream, which reports the same error
 
 
 if __name__ == "__main__":
