@@ -57,7 +57,12 @@ class Excuses:
         return any(place.is_near(other, reach) for other in (*self._refused, *marked))
 
     def explains_unmarked_tie(self, answer):
-        """Whether the warning of a nearly full state names a document that was read before the tie was complete."""
+        """Whether the warning of a nearly full state names a document that was read before the tie was complete.
+
+        A published result completes its tie only when it fires, which a backlog can put after any batch.
+        """
+        if self._queries[answer.query].producer:
+            return bool(self._nearly_full_at)
         place, is_full = self._place(answer._replace(due=None) if answer.documents else answer), False
         reach = GRACE + (0 if place.events else sum(map(float, _SECONDS.findall(self._queries[answer.query].text))))
         for step in delivery.steps(self._scenario):
