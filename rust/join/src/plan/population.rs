@@ -95,6 +95,8 @@ pub struct Population {
     pub(super) is_changing: bool,
     /// How many subscriptions this version has added or removed.
     pub(super) edit_count: usize,
+    /// How many subscriptions were removed or refused since unused paths were last removed.
+    pub(super) discarded_count: usize,
     pub(super) changes: ChangeLog,
     /// An index with one XPath filter for each searched pattern node and each root path. All clones of the population
     /// edit the same index.
@@ -164,6 +166,7 @@ impl Population {
             version: 0,
             is_changing: false,
             edit_count: 0,
+            discarded_count: 0,
             changes: ChangeLog::default(),
             filters: Arc::default(),
             filter_snapshot: FilterSnapshot::default(),

@@ -1,6 +1,7 @@
 //! A join subscription before and after it is compiled.
 
 use super::compile::layouts::BlockSplitter;
+use super::patterns::paths::PathId;
 use super::quiet::classes::QuietId;
 use crate::collections::persistent::IdList;
 use blake2::digest::consts::U16;
@@ -139,6 +140,8 @@ pub struct Subscription {
     pub stream: Option<Arc<str>>,
     /// The query of each operator, from left to right. Never empty.
     pub(crate) steps: IdList,
+    /// The paths that compiling it has interned.
+    pub(crate) paths: Box<[PathId]>,
     /// See [`Registration::states_strict_order`].
     pub(crate) states_strict_order: bool,
     pub(crate) layout: BlockLayout,

@@ -64,6 +64,11 @@ impl SkeletonHistory {
         self.required_fields.as_ref().is_some_and(Vec::is_empty)
     }
 
+    /// The paths that the history refers to.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = PathId> {
+        self.tests.iter().filter_map(|key| key.comparison).chain(self.tested_values.keys().copied())
+    }
+
     pub(super) fn add_unconditional(&mut self) {
         self.required_fields = Some(Vec::new());
     }

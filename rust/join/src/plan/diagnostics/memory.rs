@@ -29,7 +29,10 @@ fn subscription_bytes(subscription: &Subscription) -> usize {
         }
     };
     let text_bytes = 2 * ARC_HEADER_BYTES + subscription.id.len() + subscription.query.len();
-    text_bytes + constructor_bytes + subscription.layout.numbers().map_or(0, size_of_val)
+    text_bytes
+        + constructor_bytes
+        + size_of_val(&*subscription.paths)
+        + subscription.layout.numbers().map_or(0, size_of_val)
 }
 
 fn query_bytes(query: &Query) -> usize {

@@ -231,10 +231,11 @@ impl DividedPath {
         let mut kept: Vec<&Conjunct> = kept.iter().map(|position| &self.conjuncts[*position]).collect();
         kept.sort_by_cached_key(|conjunct| paths.text_without_constants(&self.builder, conjunct.id));
         let mut steps = self.steps.clone();
-        for conjunct in kept {
-            let step = &mut steps[conjunct.field.context.step_count - 1];
-            let earlier = self.builder.query(conjunct.id).list(step.predicates);
-            let predicates: Vec<ExprId> = earlier.chain([conjunct.id]).collect();
+        kept.sort_by_key(|conjunct| conjunct.field.context.step_count);
+        for of_step in kept.chunk_by(|one, other| one.field.context.step_count == other.field.context.step_count) {
+            let step = &mut steps[of_step[0].field.context.step_count - 1];
+            let fixed = self.builder.query(of_step[0].id).list(step.predicates);
+            let predicates: Vec<ExprId> = fixed.chain(of_step.iter().map(|conjunct| conjunct.id)).collect();
             step.predicates = self.builder.list(&predicates);
         }
         let root = build_path(&mut self.builder, self.start, &steps);

@@ -140,7 +140,8 @@ pub(crate) type PathBounds = SmallVec<i64, 2>;
 /// Pairs of prefix and URI.
 type NamespaceBindings = Vec<(Box<str>, Box<str>)>;
 
-/// The paths of a population. Registration adds paths and never removes any, so a `PathId` stays valid.
+/// The paths of a population. A `PathId` stays valid while a subscription or a part has it
+/// (`registration/unused_paths.rs`).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Paths {
     symbols: SharedSymbols,
@@ -155,6 +156,8 @@ pub(crate) struct Paths {
     /// Whether the paths that are interned from now on keep their thresholds as ordinary constants.
     pub(crate) keeps_thresholds: bool,
     has_unindexed_constants: bool,
+    /// The paths that were asked for since [`Paths::take_interned`].
+    interned: Vec<PathId>,
     scratch_pool: ScratchPool,
 }
 
@@ -230,6 +233,7 @@ impl Paths {
         }
         let key = (context_number, suffix, Box::from(text));
         if let Some(known) = self.by_spelling.get(&key) {
+            self.interned.push(known.0);
             return Ok(known.clone());
         }
         self.scratch_pool = ScratchPool::default();
@@ -280,7 +284,26 @@ impl Paths {
             self.by_text.insert_mut(identity, id);
             id
         });
+        self.interned.push(id);
         (id, bounds)
+    }
+
+    /// The distinct paths that were interned since the last call, whether they were new or not.
+    pub(crate) fn take_interned(&mut self) -> Box<[PathId]> {
+        let mut ids = std::mem::take(&mut self.interned);
+        ids.sort_unstable();
+        ids.dedup();
+        ids.into()
+    }
+
+    /// Removes the other paths, whose ids are then reused, and forgets all spellings.
+    pub(crate) fn retain(&mut self, is_used: impl Fn(PathId) -> bool) {
+        for (identity, id) in self.by_text.clone().iter().filter(|(_, id)| !is_used(**id)) {
+            self.by_text.remove_mut(identity);
+            self.compiled.remove(*id);
+        }
+        self.by_spelling = SharedMap::default();
+        self.scratch_pool = ScratchPool::default();
     }
 
     /// Interns the structure at `root`, and returns the bounds of its thresholds. `names` identifies its tests.
@@ -336,6 +359,7 @@ impl Paths {
 
     /// The text of a subexpression with all its constants replaced by zero, which is the same in every population.
     pub(super) fn text_without_constants(&self, builder: &QueryBuilder, root: ExprId) -> String {
+        let (builder, root) = subexpression(builder, root);
         let zero = |constant: &Constant| match constant {
             Constant::Number(_) => ConstantRef::Number(0.0),
             Constant::String(_) => ConstantRef::String("0"),

@@ -144,8 +144,9 @@ impl Population {
         }
         let mut equalities = IdList::new();
         let mut note_edges = |references: &PartReferences| equalities = IdList::from(&references.edges[..]);
-        let (steps, layout) =
-            self.compile_steps(&parsed, stream.as_ref(), &namespaces, layout, step_placing, &mut note_edges)?;
+        let compiled = self.compile_steps(&parsed, stream.as_ref(), &namespaces, layout, step_placing, &mut note_edges);
+        let paths = self.paths.take_interned();
+        let (steps, layout) = compiled.inspect_err(|_| self.discarded_count += 1)?;
         self.remove(&id);
         let (shape, body) = match parsed.select {
             Select::Roots => (ResultTemplate::Roots, None),
@@ -181,6 +182,7 @@ impl Population {
             namespaces,
             stream,
             steps: IdList::from(&steps[..]),
+            paths,
             states_strict_order,
             layout,
             key_positions,
@@ -319,6 +321,7 @@ impl Population {
                 self.unselective.insert(subscription, groups);
             }
         }
+        self.remove_unused_paths_if_due();
     }
 
     fn update_filters(&mut self) {
@@ -398,6 +401,7 @@ impl Population {
     pub(super) fn remove(&mut self, id: &str) -> bool {
         let Some(number) = self.ids.get(id).copied() else { return false };
         self.ids.remove_mut(id);
+        self.discarded_count += 1;
         self.unselective.remove(number);
         self.count_quiet_member(number, false);
         let Some(subscription) = self.subscriptions.remove(number) else { return false };

@@ -6,3 +6,4 @@ pub(crate) mod late_readers;
 mod loosest_bounds;
 pub(super) mod readers;
 pub(crate) mod registry;
+mod unused_paths;

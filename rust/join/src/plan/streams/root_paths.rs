@@ -53,6 +53,11 @@ impl RootPaths {
         self.filter(name).map(|filter| filter.root_path)
     }
 
+    /// The paths from which the filters are made.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = PathId> {
+        self.filters.iter().map(|(_, filter)| filter.path)
+    }
+
     /// Adds the filter with this name, if it is that of a root path.
     pub(crate) fn insert_filter(&self, paths: &Paths, builder: &mut SegmentBuilder, name: u32) {
         if let Some(filter) = self.filter(name) {

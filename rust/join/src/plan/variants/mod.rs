@@ -123,6 +123,13 @@ impl Variants {
         self.by_id.count()
     }
 
+    /// The paths that variants and tests refer to.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = PathId> {
+        let entries = self.by_id.iter().filter_map(|(_, variant)| Some(variant.entry?.1));
+        let comparisons = self.tests.values().filter_map(|test| test.key.as_ref()?.comparison);
+        self.by_id.iter().map(|(_, variant)| variant.condition).chain(entries).chain(comparisons)
+    }
+
     /// Interns a condition of the test under `operand`. A restored subscription has a `wanted` number, which
     /// prevails over the spelling of its condition.
     pub(crate) fn acquire(
