@@ -42,8 +42,9 @@ def _register(name: str, rows: pa.Table, documents: list[bytes], rate_bar: float
         yield Figure(title, "save", median_ms(lambda: broker.save(saved), 3), "ms")
         yield Figure(title, "file", saved.stat().st_size / 1e6, "MB")
         bar = 50.0 if rows.num_rows >= 1_000_000 else None
-        yield Figure(title, "open, checked", median_ms(lambda: Broker.load(saved), 5), "ms", bar)
-        yield Figure(title, "open, unchecked", median_ms(lambda: Broker.load(saved, verify=False), 5), "ms")
+        yield Figure(title, "read, checked", median_ms(lambda: Broker.load(saved), 5), "ms")
+        yield Figure(title, "map, checked", median_ms(lambda: Broker.load(saved, mapped=True), 5), "ms", bar)
+        yield Figure(title, "map, unchecked", median_ms(lambda: Broker.load(saved, False, mapped=True), 5), "ms")
 
 
 def _one_by_one(queries: list[str]) -> Figure:

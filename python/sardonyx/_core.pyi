@@ -506,7 +506,7 @@ class Index:
     def time_settings(self) -> str:
         """The text that the file was saved with, see `broker_files`; empty for an index that was not loaded."""
     def save(self, path: str, time_settings: str = "") -> str:
-        """Write the current generation to one file (atomically); returns its content hash (hex)."""
+        """Write the current generation into a file that nobody has mapped; returns its content hash (hex)."""
     @staticmethod
     def load(
         path: str,
@@ -517,11 +517,12 @@ class Index:
         strategy: Strategy = "shared",
         dtd: Schema | None = None,
         recompile: bool = False,
+        mapped: bool = True,
     ) -> Index:
         """Open an index of this or an earlier release; `IndexFormatError` if it is foreign, newer or damaged.
 
-        Filters are mapped, unless their layout is outdated or `recompile` is set: then the file is verified, and they
-        are compiled again. Query limits apply to later registrations only.
+        Filters are used as saved, unless their layout is outdated or `recompile` is set: then the file is verified,
+        and they are compiled again. Query limits apply to later registrations only.
         """
     def stats(self) -> dict[str, int]:
         """Counters and sizes, summed over segments; docs/internals/how-it-works.md describes each.

@@ -10,12 +10,13 @@ import json
 from pathlib import Path
 from typing import Any, Unpack
 
+from sardonyx import _core
 from sardonyx.broker_options import BrokerOptions, Configuration, configured
 from sardonyx.joins.declared_times import DeclaredTime
 from sardonyx.settings import BrokerSettings, JoinSettings
 from sardonyx.system import durable
 
-__all__ = ["configured_as_saved", "state_file", "time_settings", "write_state"]
+__all__ = ["configured_as_saved", "state_file", "time_settings", "write_index", "write_state"]
 
 _TIME_FIELDS = {"lateness", "grace", "ahead", "ahead_by_stream", "timestamps", "namespaces", "time_zone"}
 
@@ -27,8 +28,16 @@ def state_file(index_file: Path) -> Path:
 
 def write_state(path: Path, state: bytes) -> None:
     """Write or replace a file that only its owner may read."""
+    durable.sweep(path.parent, lambda name: name == path.name)
     with durable.replacing(path, mode=0o600) as file:
-        file.write(state)
+        file.write_bytes(state)
+
+
+def write_index(path: Path, index: _core.Index, time_settings: str = "") -> str:
+    """Write or replace an index, and return the hash of its content."""
+    durable.sweep(path.parent, lambda name: name in (path.name, state_file(path).name))
+    with durable.replacing(path) as file:
+        return index.save(str(file), time_settings)
 
 
 def time_settings(joins: JoinSettings, declared_time: DeclaredTime | None, file_time: str | None) -> str:

@@ -68,7 +68,7 @@ def test_an_index_larger_than_the_memory_answers(saved: Path, verify: bool) -> N
             Path(path).read_bytes()
         except MemoryError:
             print("too large to read")
-        broker = Broker.load(path, verify=verify == "True")
+        broker = Broker.load(path, verify=verify == "True", mapped=True)
         print(len(broker), broker.match(document), broker.match("<order><note>x</note></order>"))
     """
     assert run(code, saved, DOCUMENT, verify).splitlines() == [
@@ -80,11 +80,11 @@ def test_an_index_larger_than_the_memory_answers(saved: Path, verify: bool) -> N
 @linux
 def test_processes_share_the_pages_of_an_index(saved: Path) -> None:
     """What the second process has of its own is less than a tenth of the index."""
-    first = Broker.load(saved)  # verified: all pages are in memory
+    first = Broker.load(saved, mapped=True)  # verified: all pages are in memory
     code = """
         path, document = sys.argv[1:]
         before = kilobytes("RssAnon")
-        broker = Broker.load(path)
+        broker = Broker.load(path, mapped=True)
         assert len(broker.match(document)) == 1
         heap = kilobytes("RssAnon") - before
         sizes, inside = {}, False
@@ -104,8 +104,8 @@ def test_processes_share_the_pages_of_an_index(saved: Path) -> None:
 
 
 def test_opening_reads_next_to_nothing(saved: Path) -> None:
-    """Without `verify` a file is mapped, whatever its size; its bytes are not counted as heap."""
-    broker = Broker.load(saved, verify=False)
+    """The bytes of a mapped file are not counted as heap."""
+    broker = Broker.load(saved, verify=False, mapped=True)
     stats = broker.stats()
     assert stats["mapped_bytes"] == stats["index_bytes"] == saved.stat().st_size
     broker.register("more", "/a")

@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sardonyx import _core
+from sardonyx.broker_files import write_index
 from tests.property.profiles import PROFILE, SEED, property_settings
 from tests.support.drivers import engine
 from tests.support.generators import documents, populations, strategies
@@ -70,7 +71,7 @@ class Population:
     def reopen(self, verify: bool) -> None:
         """Save and load: the file is the population."""
         path = str(self._folder / "population.index")
-        digest = self.index.save(path)
+        digest = write_index(Path(path), self.index)
         assert digest == self.index.save(str(self._folder / "again.index")), "saving is deterministic"
         self.index = _core.Index.load(path, verify=verify)
         assert self.index.content_hash == digest

@@ -163,3 +163,23 @@ def test_the_submitted_master_and_configuration_apply(tmp_path, launcher):
     assert "not applied: spark.sql.shuffle.partitions\n" in done.stdout + done.stderr
     for cause in ("Terminating due to java.lang.OutOfMemoryError", "Spark's JVM ran out of memory"):
         assert (cause in done.stderr) == (launcher == "python"), "only a JVM that we start exits without memory"
+
+
+LIMITED = """
+import resource
+from sardonyx.spark import local_session, matcher, notification_rows
+
+spark = local_session(1, settings={"spark.executor.pyspark.memory": "1g"})
+documents = spark.range(1).selectExpr("id", "concat('<a>', repeat('<b>some text</b>', 300000), '</a>') AS payload")
+matched = documents.select("id", matcher([("five", "/a[count(b) > 5]")])("payload", document_id="id").alias("found"))
+print(notification_rows(matched, "found").first().subscription_id)
+print(spark.sparkContext.parallelize([0], 1).map(lambda _: resource.getrlimit(resource.RLIMIT_AS)[0] >> 20).first())
+"""
+
+
+@pytest.mark.spark
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")
+def test_workers_run_under_a_limit_of_one_gigabyte(tmp_path):
+    drop(tmp_path, "job.py", LIMITED)
+    done = subprocess.run([sys.executable, "job.py"], cwd=tmp_path, capture_output=True, text=True, timeout=280)
+    assert done.stdout.split() == ["five", "1024"], done.stderr[-3000:]

@@ -107,7 +107,7 @@ class Router:
         return self.table.wanted
 
     def save(self, folder: str | Path) -> None:
-        """Write it to a folder, which any process can memory-map: index files and `router.json`, which names them.
+        """Write it to a folder, which any process can load: index files and `router.json`, which names them.
 
         An earlier save is replaced atomically; processes that have its files open keep them. Join state is not saved.
         See `load` for an example.
@@ -126,7 +126,7 @@ class Router:
 
     @classmethod
     def load(cls, folder: str | Path, settings: BrokerSettings | None = None) -> Router:
-        """The router that was saved in a folder; its indexes are memory-mapped. Raises `GenerationError`.
+        """The router that was saved in a folder. Raises `GenerationError`.
 
         >>> import tempfile
         >>> import pyarrow as pa

@@ -63,6 +63,8 @@ SETTINGS: Mapping[str, tuple[str, str]] = {
 }
 """Every setting that differs from Spark's default in a local session, with the reason."""
 
+_SMALL_RESERVE = {"spark.executorEnv.MIMALLOC_ARENA_RESERVE": "64MiB"}
+"""PyArrow's allocator would reserve 1 GiB of address space, which `spark.executor.pyspark.memory` counts as used."""
 _DAEMON = "sardonyx.spark.jvm.daemon"
 _SOCKET_FOLDER = "/tmp"  # noqa: S108
 """The path of a Unix socket has at most about 100 bytes, and the JVM's temporary folder can be too long for that."""
@@ -210,7 +212,8 @@ def _start(configuration: Mapping[str, str]) -> SparkSession:
         # In the POSIX locale the JVM cannot open files whose names are not ASCII, and reports them as missing.
         variables["LC_ALL"] = "C.UTF-8"
     with _environment(variables):
-        return SparkSession.builder.config(map={**_unix_sockets(configuration), **configuration}).getOrCreate()
+        defaults = _SMALL_RESERVE | _unix_sockets(configuration)
+        return SparkSession.builder.config(map={**defaults, **configuration}).getOrCreate()
 
 
 @contextmanager

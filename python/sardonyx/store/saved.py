@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sardonyx.broker import Broker
+from sardonyx.broker_files import write_index
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter, GivenId, checked_ids
 from sardonyx.settings import BrokerSettings
@@ -29,6 +30,7 @@ from sardonyx.store.changes import (
 from sardonyx.store.store import Store
 from sardonyx.subscriptions.lookups import rows_with_lookups
 from sardonyx.subscriptions.tabular import FIELDS
+from sardonyx.system import durable
 from sardonyx.system.folders import numbered
 from sardonyx.system.locations import local_path
 
@@ -100,7 +102,7 @@ class SavedIndex:
                 path.unlink(missing_ok=True)
                 continue
             try:
-                return kind.load(path, settings), version
+                return kind.load(path, settings, mapped=True), version
             except IndexFormatError as error:
                 warnings.warn(f"the index is rebuilt from the store: {error}", stacklevel=3)
         return kind(settings), 0
@@ -177,9 +179,9 @@ class SavedIndex:
         """Write the index for the next start, and remove the files of earlier versions."""
         with self._changing:
             self._release()
-            self._folder.mkdir(parents=True, exist_ok=True)
+            durable.sweep(self._folder, lambda name: name.startswith(f"{self._identity}-"))
             path = self._folder / f"{self._identity}-{self.version}.sdx"
-            self.broker.index.save(os.fspath(path))  # the store's runners keep the join state
+            write_index(path, self.broker.index)  # the store's runners keep the join state
             for version, earlier in self._files():
                 if version < self.version:
                     earlier.unlink(missing_ok=True)

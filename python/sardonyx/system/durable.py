@@ -3,15 +3,29 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 import os
+import re
 import sys
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
-__all__ = ["file_lock", "fsync_path", "read_json", "replacing", "write_bytes", "write_json"]
+__all__ = [
+    "file_lock",
+    "fsync_path",
+    "read_json",
+    "replacing",
+    "sweep",
+    "temporary_beside",
+    "write_bytes",
+    "write_json",
+]
+
+_TEMPORARY = re.compile(r"\.(.+)-[0-9a-f]{32}")
+_WITHOUT_LOCKS = {errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EINVAL}
 
 
 def fsync_path(path: Path) -> None:
@@ -27,29 +41,65 @@ def fsync_path(path: Path) -> None:
 
 
 @contextlib.contextmanager
-def replacing(path: Path, mode: int = 0o666) -> Iterator[IO[bytes]]:
-    """A file that replaces `path` at the end of the block: written aside, forced to the disk, renamed.
+def temporary_beside(path: Path, mode: int = 0o666) -> Iterator[Path]:
+    """An empty, hidden file beside `path`. It is deleted at the end of the block, unless it has been renamed.
 
-    It has the permissions `mode`, less the umask, from the start.
+    It has the permissions `mode`, less the umask. A lock protects it from `sweep` while this process lives.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    aside = path.with_name(f".{path.name}-{uuid.uuid4().hex}")
-    try:
-        with open(aside, "wb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
-            yield file
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(aside, path)
-    except BaseException:
-        aside.unlink(missing_ok=True)
-        raise
+    with contextlib.ExitStack() as held:
+        while True:
+            temporary = path.with_name(f".{path.name}-{uuid.uuid4().hex}")
+            held.callback(temporary.unlink, missing_ok=True)
+            temporary.touch(mode, exist_ok=False)
+            if held.enter_context(_claimed(temporary)):  # otherwise a sweep came between the two
+                yield temporary
+                return
+
+
+def sweep(folder: Path, is_abandoned: Callable[[str], object]) -> None:
+    """Delete the temporary files that killed processes have left, beside the names that `is_abandoned` accepts."""
+    for temporary in folder.glob(".*-*"):
+        if (found := _TEMPORARY.fullmatch(temporary.name)) and is_abandoned(found[1]):
+            with contextlib.suppress(PermissionError), _claimed(temporary) as is_unused:
+                if is_unused:
+                    temporary.unlink(missing_ok=True)
+
+
+@contextlib.contextmanager
+def _claimed(path: Path) -> Iterator[bool]:
+    """Whether a file exists, and nobody else has claimed it. Without locks, as on some mounts, every claim succeeds."""
+    if sys.platform == "win32":  # an open file could be neither renamed nor deleted
+        yield path.exists()
+        return
+    import fcntl
+
+    with contextlib.ExitStack() as held:
+        is_free = True
+        try:
+            fcntl.flock(held.enter_context(open(path, "r+b")), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError, FileNotFoundError:
+            is_free = False
+        except OSError as error:
+            if error.errno not in _WITHOUT_LOCKS:
+                raise
+        yield is_free and path.exists()
+
+
+@contextlib.contextmanager
+def replacing(path: Path, mode: int = 0o666) -> Iterator[Path]:
+    """A file to write, which replaces `path` at the end of the block: it is forced to the disk, and renamed."""
+    with temporary_beside(path, mode) as temporary:
+        yield temporary
+        fsync_path(temporary)
+        os.replace(temporary, path)
     fsync_path(path.parent)
 
 
 def write_bytes(path: Path, data: bytes) -> None:
     """Write or replace a file."""
     with replacing(path) as file:
-        file.write(data)
+        file.write_bytes(data)
 
 
 def write_json(path: Path, value: Mapping[str, Any]) -> None:

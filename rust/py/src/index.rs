@@ -36,6 +36,7 @@ use sardonyx_core::fields::{FirstNode, FirstNodes};
 use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
 use sardonyx_index::matcher::SizeLimit;
 use sardonyx_index::population::Merging;
+use sardonyx_index::segment::mmap::Access;
 use sardonyx_query::ir::alternatives;
 use sardonyx_query::lint::misleading::Usage;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
@@ -155,7 +156,8 @@ impl Index {
 
     #[staticmethod]
     #[pyo3(signature = (
-        path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false
+        path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false,
+        mapped=true
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's, all but one with a default
     fn load(
@@ -168,14 +170,16 @@ impl Index {
         strategy: &str,
         dtd: Option<GivenSchema>,
         recompile: bool,
+        mapped: bool,
     ) -> PyResult<Index> {
         let limits = AllLimits::read(limits)?;
         let xpush = xpush_settings(xpush)?;
         let compiling = compiling(strategy, dtd, limits.query)?;
         work(py, || {
             let cost_limit = cost_limit_or_default(cost_limit);
+            let access = if mapped { Access::Mapped } else { Access::Copied };
             let (subscriptions, origin) =
-                Subscriptions::open(&path, Loading { verify, recompile }, compiling, cost_limit)?;
+                Subscriptions::open(&path, Loading { access, verify, recompile }, compiling, cost_limit)?;
             let matchers = Matchers::new(cost_limit, with_schema(xpush, subscriptions.schema()));
             Ok(Index::of(subscriptions, matchers, limits, Some(origin)))
         })

@@ -13,6 +13,8 @@ mod document;
 mod entities;
 mod errors;
 mod fields;
+#[cfg(unix)]
+mod forking;
 mod gil;
 mod html;
 mod index;
@@ -43,6 +45,9 @@ use pyo3::prelude::*;
 
 #[pymodule]
 fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    memory::reserve_in_small_steps();
+    #[cfg(unix)]
+    forking::register_handlers();
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add("BUILD", env!("SARDONYX_BUILD"))?;
     module.add_class::<document::Document>()?;

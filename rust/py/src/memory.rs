@@ -61,6 +61,15 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
+/// Makes mimalloc reserve address space as it is needed. This must precede the first allocation.
+///
+/// It would begin with 1 GiB, which a limit such as `spark.executor.pyspark.memory` counts as used. Later steps grow.
+pub(crate) fn reserve_in_small_steps() {
+    const FIRST_STEP_KIB: std::ffi::c_long = 64 << 10;
+    // SAFETY: it only sets a number, while the importing thread is the only one that uses the allocator.
+    unsafe { mimalloc::sys::mi_option_set_default(mimalloc::sys::mi_option_arena_reserve, FIRST_STEP_KIB) };
+}
+
 /// Gives memory that a build has freed back to the system, instead of keeping it for the next one.
 pub(crate) fn give_back() {
     mimalloc::collect(true);

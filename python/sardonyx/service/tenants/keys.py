@@ -100,9 +100,8 @@ class Keys:
             for digest, key in keys.valid(store, clock.now()).items():
                 self._cache(digest, key)
             if self.find(read_key_file(self._file)) is None:
-                with durable.replacing(self._file) as file:  # scripts wait for the file, and read it at once
-                    os.chmod(file.name, 0o600)
-                    file.write(f"{self.make('the file of the data folder', ['admin'])}\n".encode())
+                with durable.replacing(self._file, 0o600) as file:  # scripts wait for the file, and read it at once
+                    file.write_bytes(f"{self.make('the file of the data folder', ['admin'])}\n".encode())
 
     def _cache(self, digest: str, key: Key) -> None:
         self._keys[digest] = self._by_number[key.number] = key

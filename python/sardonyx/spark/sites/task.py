@@ -182,7 +182,7 @@ def _load(index: IndexReference | None, settings: BrokerSettings) -> Broker:
     if index is None:
         return QuietBroker(settings)
     with index.path() as path:
-        return QuietBroker.load(path, settings, verify=False)
+        return QuietBroker.load(path, settings, verify=False, mapped=True)
 
 
 def split(documents: list[Received], most: int, most_bytes: int) -> Iterator[list[Received]]:

@@ -157,7 +157,7 @@ class FollowedSubscriptions:
         if source.is_store or not names or not len(built.broker) or not is_published(self.directory):
             return built
         try:
-            previous = QuietBroker.load(current(self.directory).path, self._settings)
+            previous = QuietBroker.load(current(self.directory).path, self._settings, mapped=True)
         except IndexFormatError, OSError:  # the refusals are reported all the same
             return built
         built.broker.register_many([previous[name] for name in sorted(names) if name in previous], stored=True)

@@ -5,16 +5,17 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
 from sardonyx.system import durable
 
 __all__ = ["Folder", "LocalFolder"]
+
+_STAGED = "new"
 
 
 class Folder(ABC):
@@ -139,18 +140,11 @@ class LocalFolder(Folder):
             shutil.rmtree(self.path)
 
     def sweep(self, is_abandoned: Callable[[str], object]) -> None:
-        for name in self.names():
-            if name.startswith(".") and is_abandoned(name[1:].rpartition("-")[0]):
-                self.delete(name)
+        durable.sweep(self.path, is_abandoned)
 
-    @contextmanager
-    def staged(self) -> Iterator[Path]:
-        self.path.mkdir(parents=True, exist_ok=True)
-        file = self.path / f".new-{uuid.uuid4().hex}"
-        try:
-            yield file
-        finally:
-            file.unlink(missing_ok=True)
+    def staged(self) -> AbstractContextManager[Path]:
+        self.sweep(lambda name: name == _STAGED)
+        return durable.temporary_beside(self.path / _STAGED)
 
     def put(self, name: str, staged: Path) -> None:
         durable.fsync_path(staged)

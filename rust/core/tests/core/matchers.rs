@@ -7,6 +7,7 @@ use sardonyx_index::Dialect;
 use sardonyx_index::build::bulk::{Registration, build};
 use sardonyx_index::matcher::{Inverted, Matches, Settings, naive};
 use sardonyx_index::segment::file::IndexFile;
+use sardonyx_index::segment::mmap::Access;
 use sardonyx_index::{Population, Segment, SegmentBuilder, Snapshot};
 use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
 use std::path::PathBuf;
@@ -100,15 +101,27 @@ fn populations_change() {
     assert_eq!(check(&population, &inverted, document), ["s0", "s2", "s4", "s5", "s6"]);
     let file = std::env::temp_dir().join(format!("sardonyx-test-{}.sdx", std::process::id()));
     population.snapshot().merged().expect("fits").image().save(&file, &[]).expect("saved");
-    let opened = IndexFile::open(&file, true).and_then(Population::open).expect("sound");
+    let opened = IndexFile::open(&file, Access::Mapped, true).and_then(Population::open).expect("sound");
     assert_eq!(check(&opened, &inverted, document), ["s0", "s2", "s4", "s5", "s6"]);
     let mut bytes = std::fs::read(&file).expect("file");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&file, &bytes).expect("written");
-    assert!(IndexFile::open(&file, true).and_then(Population::open).unwrap_err().to_string().contains("checksum"));
+    assert!(
+        IndexFile::open(&file, Access::Mapped, true)
+            .and_then(Population::open)
+            .unwrap_err()
+            .to_string()
+            .contains("checksum")
+    );
     std::fs::write(&file, &bytes[..middle]).expect("written");
-    assert!(IndexFile::open(&file, true).and_then(Population::open).unwrap_err().to_string().contains("truncated"));
+    assert!(
+        IndexFile::open(&file, Access::Mapped, true)
+            .and_then(Population::open)
+            .unwrap_err()
+            .to_string()
+            .contains("truncated")
+    );
     std::fs::remove_file(&file).expect("removed");
 }
 

@@ -6,6 +6,7 @@ use sardonyx_index::build::bulk::{Registration, build};
 use sardonyx_index::matcher::Inverted;
 use sardonyx_index::population::PopulationSegment as _;
 use sardonyx_index::segment::file::IndexFile;
+use sardonyx_index::segment::mmap::Access;
 use sardonyx_index::statistics::groups::largest_groups;
 use sardonyx_index::statistics::memory::Memory;
 use sardonyx_index::{Population, Segment, Snapshot};
@@ -238,7 +239,8 @@ fn every_byte_is_accounted_for() {
     assert!(memory.sections.iter().any(|(name, bytes)| name == "trie_edges" && *bytes > 0));
     let file = std::env::temp_dir().join(format!("sardonyx-memory-{}.sdx", std::process::id()));
     population.snapshot().merged().expect("fits").image().save(&file, &[]).expect("saved");
-    let opened = Memory::of(&IndexFile::open(&file, true).and_then(Population::open).expect("sound").snapshot());
+    let opened =
+        Memory::of(&IndexFile::open(&file, Access::Mapped, true).and_then(Population::open).expect("sound").snapshot());
     assert_eq!((opened.heap, opened.tombstones), (0, 0));
     assert_eq!(opened.mapped as u64, std::fs::metadata(&file).expect("there").len());
     std::fs::remove_file(&file).expect("removed");

@@ -11,10 +11,12 @@
 //! A registration of many batches may postpone its merges, and merge its segments once at the end.
 
 mod merge_policy;
+mod merge_threads;
 mod replaced;
 mod snapshot;
 mod unselective;
 
+pub use merge_threads::{pause_merging, resume_merging};
 pub use snapshot::{Generation, SnapshotOf, SnapshotSegment, Tombstones};
 pub use unselective::{Member, UnselectiveGroups};
 
@@ -414,9 +416,8 @@ impl<S: PopulationSegment> PopulationState<S> {
             return;
         }
         let shared = Arc::downgrade(self);
-        let thread = std::thread::Builder::new().name("sardonyx-merge".to_owned());
         // A failure to spawn is harmless, since the next change tries again.
-        writer.running = thread.spawn(move || merge_all_due(&shared)).is_ok();
+        writer.running = merge_threads::spawn(move || merge_all_due(&shared));
     }
 
     /// Records the end of the background thread, and wakes the waiting writers.
@@ -428,7 +429,7 @@ impl<S: PopulationSegment> PopulationState<S> {
     }
 }
 
-/// The body of the background thread, which merges until nothing is due or the population is dropped.
+/// The body of the background thread, which merges until nothing is due, the population is dropped or merging pauses.
 fn merge_all_due<S: PopulationSegment>(shared: &Weak<PopulationState<S>>) {
     lower_thread_priority();
     let mut retired = RetiredSegments(Vec::new());
@@ -451,6 +452,10 @@ fn merge_all_due<S: PopulationSegment>(shared: &Weak<PopulationState<S>>) {
                 shared.stop_merging(shared.write(), Some(failure));
                 break;
             }
+        }
+        if merge_threads::is_paused() {
+            shared.stop_merging(shared.write(), None);
+            break;
         }
     }
     retired.wait();

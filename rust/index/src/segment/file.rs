@@ -15,7 +15,7 @@
 
 use super::error::IndexFormatError;
 use super::image::LAYOUT;
-use super::mmap::MappedFile;
+use super::mmap::{Access, MappedFile};
 use crate::bytes::{Malformed, Read, Reader};
 use sardonyx_checksum::checksum;
 use std::fs::File;
@@ -29,19 +29,20 @@ pub(super) const HEADER_BYTES: usize = 8 + 4 + 4 + 8 + 16;
 const MAGIC: &[u8; 8] = b"SDXINDEX";
 const TRAILER_BYTES: usize = 3 * 8;
 
-/// A memory-mapped index file whose magic bytes, length and versions have been checked.
+/// An index file in memory whose magic bytes, length and versions have been checked.
 #[derive(Debug)]
 pub struct IndexFile {
     path: PathBuf,
     map: MappedFile,
+    access: Access,
 }
 
 impl IndexFile {
-    /// Maps a file read-only. With `verify`, also checks the checksum, which reads every byte.
+    /// Maps or reads a file. With `verify`, also checks the checksum, which reads every byte.
     ///
     /// # Errors
     /// If the file is unreadable, not an index, from a newer release, truncated or damaged.
-    pub fn open(path: &Path, verify: bool) -> Result<IndexFile, IndexFormatError> {
+    pub fn open(path: &Path, access: Access, verify: bool) -> Result<IndexFile, IndexFormatError> {
         let fail = |reason: String| IndexFormatError::new(path, reason);
         let newer = |what: &str, found: u64, known: u64| {
             fail(format!(
@@ -50,8 +51,8 @@ impl IndexFile {
                 env!("CARGO_PKG_VERSION")
             ))
         };
-        let map = MappedFile::open(path).map_err(|error| fail(format!("cannot be opened: {error}")))?;
-        let file = IndexFile { path: path.to_owned(), map };
+        let map = MappedFile::open(path, access).map_err(|error| fail(format!("cannot be opened: {error}")))?;
+        let file = IndexFile { path: path.to_owned(), map, access };
         let bytes = file.bytes();
         if !bytes.starts_with(MAGIC) {
             return Err(fail("is not a Sardonyx index (its first bytes are not \"SDXINDEX\")".into()));
@@ -131,6 +132,10 @@ impl IndexFile {
         IndexFormatError::damaged(&self.path, reason)
     }
 
+    pub(crate) fn access(&self) -> Access {
+        self.access
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -154,27 +159,8 @@ pub(super) fn seal(head: &mut [u8], sections: &[u8], catalog: &[u8]) -> (u128, V
     (hash, tail)
 }
 
-/// Replaces a file atomically, by writing a temporary file and renaming it.
+/// Writes a file in place. To replace a file that may be in use, the caller renames the result.
 pub(super) fn write(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    let (mut file, temporary) = create_temporary(path)?;
-    let written = parts.iter().try_for_each(|part| file.write_all(part)).and_then(|()| file.sync_all());
-    // On Windows, another thread could not replace the renamed file while it is open.
-    drop(file);
-    written.and_then(|()| std::fs::rename(&temporary, path)).inspect_err(|_| {
-        // A failure to clean up must not hide the original error.
-        let _ = std::fs::remove_file(&temporary);
-    })
-}
-
-/// Creates a file beside `path`. An existing file is never reused, since it may belong to the user or to another
-/// thread.
-fn create_temporary(path: &Path) -> io::Result<(File, PathBuf)> {
-    let mut attempt = 0_u64;
-    loop {
-        let temporary = path.with_file_name(format!(".sardonyx-{}-{attempt}.part", std::process::id()));
-        match File::create_new(&temporary) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => attempt += 1,
-            created => return Ok((created?, temporary)),
-        }
-    }
+    let mut file = File::create(path)?;
+    parts.iter().try_for_each(|part| file.write_all(part))
 }

@@ -10,6 +10,7 @@
 //! of the whole file.
 
 use super::file::{self, HEADER_BYTES, IndexFile, u64_at};
+use super::mmap::Access;
 use crate::bytes::{Malformed, Read};
 use bytemuck::Pod;
 use std::path::Path;
@@ -120,7 +121,7 @@ sections! {
 enum ImageStorage {
     /// Built by this process. The element type provides the alignment.
     Owned(Vec<u64>),
-    Mapped(IndexFile),
+    File(IndexFile),
 }
 
 /// The immutable bytes of a segment, with typed access to each section.
@@ -188,7 +189,7 @@ impl Image {
     fn bytes(&self) -> &[u8] {
         match &self.storage {
             ImageStorage::Owned(words) => bytemuck::cast_slice(words),
-            ImageStorage::Mapped(file) => file.bytes(),
+            ImageStorage::File(file) => file.bytes(),
         }
     }
 
@@ -197,7 +198,7 @@ impl Image {
     }
 
     pub(crate) fn is_mapped(&self) -> bool {
-        matches!(self.storage, ImageStorage::Mapped(_))
+        matches!(&self.storage, ImageStorage::File(file) if file.access() == Access::Mapped)
     }
 
     /// The name and the size in bytes of each section.
@@ -226,7 +227,8 @@ impl Image {
     /// # Errors
     /// If the file cannot be written.
     pub fn save(&self, path: &Path, catalog: &[u8]) -> std::io::Result<u128> {
-        let end = if self.is_mapped() { self.table[Section::Attachment as usize].0 } else { self.byte_count };
+        let has_catalog = matches!(self.storage, ImageStorage::File(_));
+        let end = if has_catalog { self.table[Section::Attachment as usize].0 } else { self.byte_count };
         let (head, sections) = self.bytes()[..end].split_at(HEAD_BYTES);
         let mut head = head.to_vec();
         let offset = HEADER_BYTES + Section::Attachment as usize * 16;
@@ -255,7 +257,7 @@ impl Image {
             return Err(Malformed("a section lies outside the file"));
         }
         let byte_count = bytes.len();
-        Ok(Image { storage: ImageStorage::Mapped(file), table, byte_count })
+        Ok(Image { storage: ImageStorage::File(file), table, byte_count })
     }
 }
 

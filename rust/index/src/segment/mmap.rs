@@ -1,35 +1,38 @@
 //! Read-only memory mapping of index files, in a separate module because it needs unsafe code.
 #![allow(unsafe_code)]
 
-use memmap2::Mmap;
+use memmap2::{Mmap, MmapOptions};
+use std::io::Read;
 use std::path::Path;
+
+/// How the bytes of a file get into memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// They are read, so that nothing depends on the file afterwards.
+    Copied,
+    /// Processes share them, and the system may evict them. Nobody may write into the file meanwhile.
+    Mapped,
+}
 
 #[derive(Debug)]
 pub(crate) struct MappedFile(Mmap);
 
 impl MappedFile {
-    /// Maps the whole file.
+    /// Maps the whole file, or reads it into anonymous memory. Windows always reads it, because it may refuse to replace
+    /// or delete a mapped file.
     ///
     /// # Errors
-    /// If the system cannot open or map the file.
-    #[cfg(not(windows))]
-    pub(crate) fn open(path: &Path) -> std::io::Result<MappedFile> {
-        let file = std::fs::File::open(path)?;
-        // SAFETY: the bytes are only read, and index files are never changed in place: `Image::save` writes a new file
-        // and renames it. Truncating a file that is in use causes SIGBUS, as with any mapped file.
-        unsafe { Mmap::map(&file) }.map(MappedFile)
-    }
-
-    /// Reads the whole file into mapped memory, because Windows may refuse to replace or delete a mapped file.
-    ///
-    /// # Errors
-    /// If the system cannot open or read the file.
-    #[cfg(windows)]
-    pub(crate) fn open(path: &Path) -> std::io::Result<MappedFile> {
+    /// If the system cannot open, map or read the file.
+    pub(crate) fn open(path: &Path, access: Access) -> std::io::Result<MappedFile> {
         let mut file = std::fs::File::open(path)?;
+        if access == Access::Mapped && cfg!(not(windows)) {
+            // SAFETY: the bytes are only read, and whoever asks for `Mapped` replaces the file only by renaming.
+            // Truncating a file that is in use causes SIGBUS, as with any mapped file.
+            return unsafe { Mmap::map(&file) }.map(MappedFile);
+        }
         let length = usize::try_from(file.metadata()?.len()).map_err(std::io::Error::other)?;
-        let mut memory = memmap2::MmapMut::map_anon(length)?;
-        std::io::Read::read_exact(&mut file, &mut memory)?;
+        let mut memory = MmapOptions::new().len(length).populate().map_anon()?;
+        file.read_exact(&mut memory)?;
         memory.make_read_only().map(MappedFile)
     }
 

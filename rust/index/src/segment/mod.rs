@@ -11,7 +11,7 @@ pub mod file;
 pub(crate) mod groups;
 pub mod image;
 pub(crate) mod labels;
-mod mmap;
+pub mod mmap;
 pub mod predicates;
 pub(crate) mod table;
 pub(crate) mod unselective;

@@ -1,6 +1,6 @@
 //! Saving and loading subscriptions.
 //!
-//! Filters are mapped from the file if its layout and version of Unicode are the current ones, and compiled again from their text otherwise.
+//! Filters are used as they are in the file if its layout and version of Unicode are the current ones, and compiled again from their text otherwise.
 //! Transformations and joins are always compiled again. See decision 0050 in `DECISIONS.md`.
 
 mod catalog;
@@ -17,6 +17,7 @@ use sardonyx_index::bytes::Read;
 use sardonyx_index::schema::Schema;
 use sardonyx_index::segment::file::IndexFile;
 use sardonyx_index::segment::image::{self, LAYOUT};
+use sardonyx_index::segment::mmap::Access;
 use sardonyx_join::IndexPlacements;
 use sardonyx_query::library::UNICODE_VERSION;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
@@ -30,6 +31,8 @@ use std::sync::Arc;
 /// How a file is loaded.
 #[derive(Clone, Copy, Debug)]
 pub struct Loading {
+    /// Whether the filters stay in their file.
+    pub access: Access,
     /// Compare the checksum of all bytes. Recompiling always does.
     pub verify: bool,
     /// Compile the filters again even if their layout is current, as a later release will.
@@ -50,7 +53,7 @@ pub struct Origin {
 }
 
 impl Subscriptions {
-    /// Writes the current state and a broker's `time_settings` to one file, atomically; returns the checksum of its
+    /// Writes the current state and a broker's `time_settings` to a file, in place; returns the checksum of its
     /// content.
     ///
     /// # Errors
@@ -75,7 +78,7 @@ impl Subscriptions {
     ) -> Result<(Subscriptions, Origin), IndexFormatError> {
         let damaged = |reason| IndexFormatError::damaged(path, reason);
         let refused = |reason| IndexFormatError::new(path, format!("cannot be loaded: {reason}"));
-        let file = IndexFile::open(path, loading.verify)?;
+        let file = IndexFile::open(path, loading.access, loading.verify)?;
         let recompiled =
             loading.recompile || file.layout() != LAYOUT || image::unicode_version(&file) != Some(UNICODE_VERSION);
         if recompiled && !loading.verify {
