@@ -12,7 +12,7 @@ use crate::plan::patterns::conjuncts::{Conjunct, Constants, Cost, DividedPath, F
 use crate::plan::patterns::paths::{PathId, Paths};
 use crate::plan::subscription::Choice;
 use crate::plan::variants::optional::TestKey;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Each test adds a value to every stored node. Beyond this number, further thresholds stay in the structure, and all
 /// other conditions share one test.
@@ -30,7 +30,7 @@ const MAX_SELECTED_THRESHOLDS: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SkeletonHistory {
     /// The fields in which every subscriber has kept an equality. `None` before the first subscriber.
-    required_fields: Option<Vec<Field>>,
+    required_fields: Option<BTreeSet<Field>>,
     tests: Vec<TestKey>,
     /// The equalities that have become tests, and their number for each field.
     tested_values: SharedMap<PathId, ()>,
@@ -51,17 +51,10 @@ pub(super) fn test_key(paths: &mut Paths, path: &DividedPath, position: usize, c
     }
 }
 
-/// Whether a conjunct is the only equality on its field. Otherwise the field is a repeated element, and a node may match
-/// many structures.
-fn is_sole_equality(path: &DividedPath, conjunct: &Conjunct) -> bool {
-    let is_equality = |other: &&Conjunct| other.constants == Constants::Equalities && other.field == conjunct.field;
-    conjunct.constants == Constants::Equalities && path.conjuncts.iter().filter(is_equality).count() == 1
-}
-
 impl SkeletonHistory {
     /// Whether a subscriber without any condition would change nothing.
     pub(super) fn requires_nothing(&self) -> bool {
-        self.required_fields.as_ref().is_some_and(Vec::is_empty)
+        self.required_fields.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
     /// The paths that the history refers to.
@@ -70,7 +63,7 @@ impl SkeletonHistory {
     }
 
     pub(super) fn add_unconditional(&mut self) {
-        self.required_fields = Some(Vec::new());
+        self.required_fields = Some(BTreeSet::new());
     }
 
     /// Records a path, and returns the choice for each conjunct. The `saved` choices of a restored subscription prevail.
@@ -84,12 +77,12 @@ impl SkeletonHistory {
         saved: &mut impl Iterator<Item = Choice>,
     ) -> Vec<Choice> {
         let mut choices = Vec::new();
-        let mut kept_fields = Vec::new();
+        let mut kept_fields = BTreeSet::new();
         for (position, conjunct) in path.conjuncts.iter().enumerate() {
             let choice = saved.next().unwrap_or_else(|| self.choose(paths, path, position, has_general_having));
             match test_key(paths, path, position, choice) {
                 Some(key) => self.add_test(paths, path, position, key),
-                None => kept_fields.extend(is_sole_equality(path, conjunct).then(|| conjunct.field.clone())),
+                None => kept_fields.extend(conjunct.is_sole_equality.then(|| conjunct.field.clone())),
             }
             choices.push(choice);
         }
@@ -114,7 +107,7 @@ impl SkeletonHistory {
 
     /// The positions of the equalities that would stay in the structure because every subscriber has them.
     pub(super) fn required_equalities(&self, path: &DividedPath) -> Vec<usize> {
-        let is_required = |conjunct: &Conjunct| is_sole_equality(path, conjunct) && self.is_required(&conjunct.field);
+        let is_required = |conjunct: &Conjunct| conjunct.is_sole_equality && self.is_required(&conjunct.field);
         (0..path.conjuncts.len()).filter(|position| is_required(&path.conjuncts[*position])).collect()
     }
 
@@ -144,7 +137,7 @@ impl SkeletonHistory {
     /// Whether a conjunct is an equality that belongs into the structure.
     fn keeps_equality(&self, paths: &mut Paths, path: &DividedPath, position: usize, has_general_having: bool) -> bool {
         let conjunct = &path.conjuncts[position];
-        if is_sole_equality(path, conjunct) && (has_general_having || self.is_required(&conjunct.field)) {
+        if conjunct.is_sole_equality && (has_general_having || self.is_required(&conjunct.field)) {
             return true;
         }
         conjunct.constants == Constants::Equalities

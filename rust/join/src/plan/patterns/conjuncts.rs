@@ -128,6 +128,9 @@ pub(crate) struct Conjunct {
     id: ExprId,
     pub(crate) field: Field,
     pub(crate) constants: Constants,
+    /// Whether it is the only equality on its field. Otherwise the field is a repeated element, and a node may match many
+    /// structures.
+    pub(crate) is_sole_equality: bool,
     pub(crate) cost: Cost,
     /// The bound of its threshold, if it has exactly one.
     pub(crate) bound: Option<i64>,
@@ -168,6 +171,16 @@ fn collect_conjuncts(builder: &mut QueryBuilder, id: ExprId, found: &mut Vec<Exp
     }
 }
 
+fn mark_sole_equalities(conjuncts: &mut [Conjunct]) {
+    let mut equalities = Vec::from_iter(conjuncts.iter_mut().filter(|each| each.constants == Constants::Equalities));
+    equalities.sort_unstable_by(|one, other| one.field.cmp(&other.field));
+    for of_field in equalities.chunk_by_mut(|one, other| one.field == other.field) {
+        if let [only] = of_field {
+            only.is_sole_equality = true;
+        }
+    }
+}
+
 impl Conjunct {
     /// `path` is the path that `builder` was copied from, and `bounds` are those of its parameters.
     fn new(builder: &QueryBuilder, id: ExprId, context: TestContext, path: &CompiledPath, bounds: &[i64]) -> Conjunct {
@@ -188,7 +201,8 @@ impl Conjunct {
         names.sort_unstable();
         names.dedup();
         let parameters = slots_in_path.iter().filter_map(parameter_of).collect();
-        Conjunct { id, field: Field { context, names }, constants, cost: Cost::of(condition), bound, parameters }
+        let field = Field { context, names };
+        Conjunct { id, field, constants, is_sole_equality: false, cost: Cost::of(condition), bound, parameters }
     }
 }
 
@@ -213,6 +227,7 @@ impl DividedPath {
             conjuncts.extend(ids.into_iter().map(|id| Conjunct::new(&builder, id, context, path, bounds)));
             steps[number].predicates = builder.list(fixed);
         }
+        mark_sole_equalities(&mut conjuncts);
         (!conjuncts.is_empty()).then_some(DividedPath { builder, start, steps, conjuncts })
     }
 
