@@ -74,7 +74,7 @@ def _million(against: str | None) -> Iterator[Figure]:
     with tempfile.TemporaryDirectory() as folder:
         saved = Path(folder) / "index.sdx"
         broker.save(saved)
-        yield Figure(title, "opening the saved index", _processor_ms(lambda: Broker.load(saved), 5, 1), "ms")
+        yield Figure(title, "opening the saved index", _processor_ms(lambda: Broker.load(saved, mapped=True), 5, 1), "ms")
     queries, documents = list(workload.subscriptions), list(workload.documents)
     yield _peak(title, queries, documents, "match_batch")
     if against:

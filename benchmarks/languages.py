@@ -71,7 +71,7 @@ def _measure(language: str, count: int) -> list[Figure]:
     with tempfile.TemporaryDirectory() as folder:
         index = Path(folder, "index.sdx")
         broker.save(index)
-        restarting = _seconds(lambda: Broker.load(index))
+        restarting = _seconds(lambda: Broker.load(index, mapped=True))
         file_bytes = index.stat().st_size
     return [
         Figure(title, "register_many", registering, "s"),

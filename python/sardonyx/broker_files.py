@@ -28,14 +28,14 @@ def state_file(index_file: Path) -> Path:
 
 def write_state(path: Path, state: bytes) -> None:
     """Write or replace a file that only its owner may read."""
-    durable.sweep(path.parent, lambda name: name == path.name)
+    durable.delete_leftovers(path.parent, lambda name: name == path.name)
     with durable.replacing(path, mode=0o600) as file:
         file.write_bytes(state)
 
 
 def write_index(path: Path, index: _core.Index, time_settings: str = "") -> str:
     """Write or replace an index, and return the hash of its content."""
-    durable.sweep(path.parent, lambda name: name in (path.name, state_file(path).name))
+    durable.delete_leftovers(path.parent, lambda name: name in (path.name, state_file(path).name))
     with durable.replacing(path) as file:
         return index.save(str(file), time_settings)
 

@@ -1,5 +1,6 @@
 """A broker survives what happens to real processes: forks, exits, kills, deployments and limits on memory."""
 
+import os
 import shutil
 import subprocess
 import sys
@@ -11,7 +12,7 @@ from sardonyx import Broker, generations
 from sardonyx.store import SavedIndex, Store
 from sardonyx.system import durable
 
-posix = pytest.mark.skipif(sys.platform == "win32", reason="it forks, or needs locks on files")
+posix = pytest.mark.skipif(sys.platform == "win32", reason="it forks")
 linux = pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
 AD = "<ad><city>c3</city><price>20</price></ad>"
 JOIN = "/q[@id->a] NOT FOLLOWED BY{a = b, 1 d} /r[@id->b]"
@@ -131,7 +132,16 @@ def test_the_next_save_deletes_what_killed_ones_have_left(tmp_path):
     assert hidden(tmp_path) == []
 
 
-@posix
+def test_the_leftover_of_another_host_goes_once_it_is_old(tmp_path):
+    leftover = tmp_path / f".index-{'0' * 8}{'7' * 24}"
+    leftover.touch()
+    Broker().save(tmp_path / "index")
+    assert hidden(tmp_path) == [leftover.name]
+    os.utime(leftover, (0, 0))
+    Broker().save(tmp_path / "index")
+    assert hidden(tmp_path) == []
+
+
 def test_a_save_spares_a_running_one(tmp_path):
     with durable.replacing(tmp_path / "index") as file:
         Broker().save(tmp_path / "index")

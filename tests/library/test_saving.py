@@ -1,6 +1,5 @@
 """Saving an index changes no file but its own."""
 
-import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -13,11 +12,11 @@ from sardonyx.store import SavedIndex, Store
 
 
 def test_temporary_files_are_new_and_removed(tmp_path: Path) -> None:
-    foreign = tmp_path / f".sardonyx-{os.getpid()}-0.part"
+    foreign = tmp_path / ".index.sdx-mine"
     foreign.write_text("mine")
     (tmp_path / "folder").mkdir()
     Broker().save(tmp_path / "index.sdx")
-    with pytest.raises(IsADirectoryError):
+    with pytest.raises(IsADirectoryError, match=r": '[^']*/folder'$"):
         Broker().save(tmp_path / "folder")
     assert {path.name for path in tmp_path.iterdir()} == {foreign.name, "folder", "index.sdx"}
     assert foreign.read_text() == "mine"

@@ -50,7 +50,7 @@ def check_source(path: str, is_stream: bool) -> None:
 def check_subscriptions(path: str) -> None:
     """Read subscriptions through, without compiling them; raises the errors of `sardonyx.subscriptions`."""
     if is_index(path):
-        load_index(path)
+        load_index(path, mapped=True)
     else:
         deque(read(path), maxlen=0)
 

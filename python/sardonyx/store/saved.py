@@ -179,7 +179,7 @@ class SavedIndex:
         """Write the index for the next start, and remove the files of earlier versions."""
         with self._changing:
             self._release()
-            durable.sweep(self._folder, lambda name: name.startswith(f"{self._identity}-"))
+            durable.delete_leftovers(self._folder, lambda name: name.startswith(f"{self._identity}-"))
             path = self._folder / f"{self._identity}-{self.version}.sdx"
             write_index(path, self.broker.index)  # the store's runners keep the join state
             for version, earlier in self._files():

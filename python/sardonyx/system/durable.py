@@ -3,29 +3,31 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import json
 import os
+import platform
 import re
+import secrets
 import sys
-import uuid
+import time
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 __all__ = [
+    "delete_leftovers",
     "file_lock",
     "fsync_path",
     "read_json",
     "replacing",
-    "sweep",
     "temporary_beside",
     "write_bytes",
     "write_json",
 ]
 
-_TEMPORARY = re.compile(r"\.(.+)-[0-9a-f]{32}")
-_WITHOUT_LOCKS = {errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EINVAL}
+_TEMPORARY = re.compile(r"\.(?P<name>.+)-(?P<host>[0-9a-f]{8})(?P<process>[0-9a-f]{8})[0-9a-f]{16}")
+_ABANDONED_SECONDS = 3600
 
 
 def fsync_path(path: Path) -> None:
@@ -44,46 +46,49 @@ def fsync_path(path: Path) -> None:
 def temporary_beside(path: Path, mode: int = 0o666) -> Iterator[Path]:
     """An empty, hidden file beside `path`. It is deleted at the end of the block, unless it has been renamed.
 
-    It has the permissions `mode`, less the umask. A lock protects it from `sweep` while this process lives.
+    It has the permissions `mode`, less the umask. Its name tells `delete_leftovers` which process writes it.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    with contextlib.ExitStack() as held:
-        while True:
-            temporary = path.with_name(f".{path.name}-{uuid.uuid4().hex}")
-            held.callback(temporary.unlink, missing_ok=True)
-            temporary.touch(mode, exist_ok=False)
-            if held.enter_context(_claimed(temporary)):  # otherwise a sweep came between the two
-                yield temporary
-                return
+    temporary = path.parent / f".{path.name}-{_host()}{os.getpid():08x}{secrets.token_hex(8)}"
+    try:
+        temporary.touch(mode, exist_ok=False)
+        yield temporary
+    except OSError as error:
+        if error.filename != str(temporary):
+            raise
+        raise OSError(error.errno, error.strerror, str(path)) from None
+    finally:
+        with contextlib.suppress(OSError):
+            temporary.unlink()
 
 
-def sweep(folder: Path, is_abandoned: Callable[[str], object]) -> None:
-    """Delete the temporary files that killed processes have left, beside the names that `is_abandoned` accepts."""
+def delete_leftovers(folder: Path, is_own: Callable[[str], bool]) -> None:
+    """Delete the temporary files that killed processes have left beside the names that `is_own` accepts.
+
+    Those of another host go once they are old. Locks could not tell more, since on many mounts they are local.
+    """
     for temporary in folder.glob(".*-*"):
-        if (found := _TEMPORARY.fullmatch(temporary.name)) and is_abandoned(found[1]):
-            with contextlib.suppress(PermissionError), _claimed(temporary) as is_unused:
-                if is_unused:
-                    temporary.unlink(missing_ok=True)
+        if (found := _TEMPORARY.fullmatch(temporary.name)) and is_own(found["name"]):
+            with contextlib.suppress(OSError, OverflowError):
+                is_old = temporary.stat().st_mtime < time.time() - _ABANDONED_SECONDS
+                if is_old or (found["host"] == _host() and _has_ended(int(found["process"], 16))):
+                    temporary.unlink()
 
 
-@contextlib.contextmanager
-def _claimed(path: Path) -> Iterator[bool]:
-    """Whether a file exists, and nobody else has claimed it. Without locks, as on some mounts, every claim succeeds."""
-    if sys.platform == "win32":  # an open file could be neither renamed nor deleted
-        yield path.exists()
-        return
-    import fcntl
+def _host() -> str:
+    """Eight hex digits that processes have in common if they see each other's ids."""
+    namespace = os.path.realpath("/proc/self/ns/pid").rpartition("/")[2]  # containers may share a host's name
+    return f"{zlib.crc32(f'{platform.node()} {namespace}'.encode()):08x}"
 
-    with contextlib.ExitStack() as held:
-        is_free = True
-        try:
-            fcntl.flock(held.enter_context(open(path, "r+b")), fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError, FileNotFoundError:
-            is_free = False
-        except OSError as error:
-            if error.errno not in _WITHOUT_LOCKS:
-                raise
-        yield is_free and path.exists()
+
+def _has_ended(process_id: int) -> bool:
+    if sys.platform == "win32":  # where `os.kill` cannot ask
+        return False
+    try:
+        os.kill(process_id, 0)
+    except ProcessLookupError:
+        return True
+    return False
 
 
 @contextlib.contextmanager

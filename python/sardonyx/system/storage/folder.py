@@ -15,8 +15,6 @@ from sardonyx.system import durable
 
 __all__ = ["Folder", "LocalFolder"]
 
-_STAGED = "new"
-
 
 class Folder(ABC):
     """Named files. After a crash at any point, a file has its old content or its new one.
@@ -140,11 +138,13 @@ class LocalFolder(Folder):
             shutil.rmtree(self.path)
 
     def sweep(self, is_abandoned: Callable[[str], object]) -> None:
-        durable.sweep(self.path, is_abandoned)
+        for name in self.names():
+            if name.startswith(".") and is_abandoned(name[1:].rpartition("-")[0]):
+                self.delete(name)
 
     def staged(self) -> AbstractContextManager[Path]:
-        self.sweep(lambda name: name == _STAGED)
-        return durable.temporary_beside(self.path / _STAGED)
+        durable.delete_leftovers(self.path, lambda name: name == "new")
+        return durable.temporary_beside(self.path / "new")
 
     def put(self, name: str, staged: Path) -> None:
         durable.fsync_path(staged)

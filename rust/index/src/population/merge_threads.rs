@@ -2,6 +2,7 @@
 //!
 //! A forked process inherits their locks and reservations, but not the threads. So a fork first lets them end.
 
+use std::cell::Cell;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
@@ -11,6 +12,11 @@ struct MergeThreads {
 }
 
 static THREADS: Mutex<MergeThreads> = Mutex::new(MergeThreads { handles: Vec::new(), is_paused: false });
+
+thread_local! {
+    /// The pausing thread holds the lock, so that a fork cannot copy it while another thread has it.
+    static HELD: Cell<Option<MutexGuard<'static, MergeThreads>>> = const { Cell::new(None) };
+}
 
 fn threads() -> MutexGuard<'static, MergeThreads> {
     THREADS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -42,9 +48,12 @@ pub fn pause_merging() {
         // A thread that has panicked has released its population too.
         let _ = handle.join();
     }
+    HELD.set(Some(threads()));
 }
 
-/// Lets the next change of each population start the merges that are due.
+/// Lets the next change of each population start the merges that are due. The thread that has paused must call it.
 pub fn resume_merging() {
-    threads().is_paused = false;
+    if let Some(mut threads) = HELD.take() {
+        threads.is_paused = false;
+    }
 }

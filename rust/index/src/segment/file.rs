@@ -19,7 +19,7 @@ use super::mmap::{Access, MappedFile};
 use crate::bytes::{Malformed, Read, Reader};
 use sardonyx_checksum::checksum;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -51,12 +51,14 @@ impl IndexFile {
                 env!("CARGO_PKG_VERSION")
             ))
         };
-        let map = MappedFile::open(path, access).map_err(|error| fail(format!("cannot be opened: {error}")))?;
-        let file = IndexFile { path: path.to_owned(), map, access };
-        let bytes = file.bytes();
-        if !bytes.starts_with(MAGIC) {
+        let unreadable = |error: io::Error| fail(format!("cannot be opened: {error}"));
+        let opened = File::open(path).map_err(unreadable)?;
+        if !has_magic(&opened).map_err(unreadable)? {
             return Err(fail("is not a Sardonyx index (its first bytes are not \"SDXINDEX\")".into()));
         }
+        let map = MappedFile::new(opened, access).map_err(unreadable)?;
+        let file = IndexFile { path: path.to_owned(), map, access };
+        let bytes = file.bytes();
         if bytes.len() < HEADER_BYTES {
             return Err(fail(format!("is truncated: {} bytes, less than a header", bytes.len())));
         }
@@ -139,6 +141,13 @@ impl IndexFile {
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
+}
+
+/// Reads only the first bytes, since a foreign file may be larger than the memory.
+fn has_magic(file: &File) -> io::Result<bool> {
+    let mut start = Vec::new();
+    file.take(MAGIC.len() as u64).read_to_end(&mut start)?;
+    Ok(start == MAGIC)
 }
 
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {

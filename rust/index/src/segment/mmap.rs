@@ -2,8 +2,8 @@
 #![allow(unsafe_code)]
 
 use memmap2::{Mmap, MmapOptions};
-use std::io::Read;
-use std::path::Path;
+use std::fs::File;
+use std::io::{Read, Seek};
 
 /// How the bytes of a file get into memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,9 +22,8 @@ impl MappedFile {
     /// or delete a mapped file.
     ///
     /// # Errors
-    /// If the system cannot open, map or read the file.
-    pub(crate) fn open(path: &Path, access: Access) -> std::io::Result<MappedFile> {
-        let mut file = std::fs::File::open(path)?;
+    /// If the system cannot map or read the file.
+    pub(crate) fn new(mut file: File, access: Access) -> std::io::Result<MappedFile> {
         if access == Access::Mapped && cfg!(not(windows)) {
             // SAFETY: the bytes are only read, and whoever asks for `Mapped` replaces the file only by renaming.
             // Truncating a file that is in use causes SIGBUS, as with any mapped file.
@@ -32,6 +31,7 @@ impl MappedFile {
         }
         let length = usize::try_from(file.metadata()?.len()).map_err(std::io::Error::other)?;
         let mut memory = MmapOptions::new().len(length).populate().map_anon()?;
+        file.rewind()?;
         file.read_exact(&mut memory)?;
         memory.make_read_only().map(MappedFile)
     }
