@@ -74,7 +74,8 @@ def _million(against: str | None) -> Iterator[Figure]:
     with tempfile.TemporaryDirectory() as folder:
         saved = Path(folder) / "index.sdx"
         broker.save(saved)
-        yield Figure(title, "opening the saved index", _processor_ms(lambda: Broker.load(saved, mapped=True), 5, 1), "ms")
+        opening_ms = _processor_ms(lambda: Broker.load(saved, mapped=True), 5, 1)
+        yield Figure(title, "opening the saved index", opening_ms, "ms")
     queries, documents = list(workload.subscriptions), list(workload.documents)
     yield _peak(title, queries, documents, "match_batch")
     if against:

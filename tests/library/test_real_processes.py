@@ -43,8 +43,9 @@ def test_a_process_that_is_forked_during_a_merge_can_merge():
         signal.alarm(100)
         broker.register("last", "/ad")
         broker.compact()
-        print(broker.stats()["segments"], len(broker.match("<ad><city>c3</city><price>0</price></ad>")), flush=True)
-        sys.exit(child and os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+        status = child and os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        print(broker.stats()["segments"], len(broker.match("<ad><city>c3</city><price>0</price></ad>")))
+        sys.exit(status)
     """)
     assert (done.returncode, done.stdout.splitlines()) == (0, ["1 1021"] * 2), done.stderr
 
