@@ -328,7 +328,8 @@ impl AbsenceOperator<'_> {
             let [is_tied, has_late_request] = [&untied, &without_late_request].map(|certain| {
                 certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err())
             });
-            let (query, unknown) = (&population.queries()[member.query].key, unknown_partners.remove(&(member, since)));
+            let compiled = &population.queries()[member.query];
+            let (query, unknown) = (&compiled.key, unknown_partners.remove(&(member, since)));
             let times = time.saturating_add(query.min_gap)..=watch.due;
             let bounds = query.bounds_of(false);
             let has_late_rival = match right {
@@ -337,6 +338,7 @@ impl AbsenceOperator<'_> {
                     self.state.may_lack_derived(population, query.right, &between)
                         || self.has_unjoined_partner(population, case, UnjoinedPartner::Late, bounds, &between)
                         || self.has_unjoined_partner(population, case, UnjoinedPartner::Untimed, bounds, &between)
+                        || self.possible_loss_of(population, case, watch, Some(compiled), *between.end()).is_some()
                 }
                 None => {
                     has_late_request

@@ -247,14 +247,14 @@ impl AbsenceOperator<'_> {
         let times = self.state.tuples[watch.left].time.saturating_add(case.shape.min_gap().min(1))..=watch.due;
         let finds_doubts = |id| population.parts().pattern_nodes[id].has_doubt_filter;
         let may_lack_reply = || {
-            self.possible_loss_of(population, case, watch, None, watch.due).is_some()
-                || (case.shape.right.measure_count() > 0 && case.shape.right.pattern_nodes().any(finds_doubts))
+            (case.shape.right.measure_count() > 0 && case.shape.right.pattern_nodes().any(finds_doubts))
                 || self.state.has_doubt(population, case.shape, query, key, times.clone(), 0)
         };
         case.shape.right.pattern_nodes().any(|id| population.is_split(id))
             || self.has_unjoined_partner(population, case, UnjoinedPartner::Late, &[], &times)
             || self.has_unjoined_partner(population, case, UnjoinedPartner::Untimed, &[], &times)
             || self.state.may_lack_derived(population, query.right, &times)
+            || self.possible_loss_of(population, case, watch, None, watch.due).is_some()
             || (right.is_none() && may_lack_reply())
     }
 }
