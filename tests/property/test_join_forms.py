@@ -50,6 +50,8 @@ def outcomes(scenario: Scenario, first: MakeBroker, second: MakeBroker) -> Count
             assert not broker.register_many(Random(number).sample(rows, len(rows))).refused
             assert broker.joins.restore(saved) == ([], [])
         if action.subscription is not None:
+            if action.subscription.id in queries:  # the release would not keep the state of an equal join
+                broker.unregister(action.subscription.id)
             queries[action.subscription.id] = action.text
             broker.register(action.subscription.id, action.text, language="xscl")
         elif queries.pop(action.name, None):

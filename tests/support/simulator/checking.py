@@ -31,7 +31,7 @@ def _small_case(scenario, runner, rule):
         def broken(smaller, each=each):
             return [violation for violation in violations(smaller, each) if violation.rule == rule]
 
-        if each.can_shrink and broken(scenario):
+        if each.can_shrink and each.unsupported.isdisjoint(scenario.switches) and broken(scenario):
             small = shrink(scenario, broken, SHRINK_SECONDS)
             return f"A small case on {each.name}:\n{small}\n\n{_listed(broken(small))}"
     return f"The engine alone does not have this fault. The whole case:\n{scenario}"
