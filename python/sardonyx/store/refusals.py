@@ -48,9 +48,13 @@ def around_refusals[T](step: Callable[[], T]) -> T:
 
 
 def write_accepted[T](
-    connection: sa.Connection, rows: Sequence[T], write: Callable[[Sequence[T]], object], what: str,
-    *, is_trial: bool = False,
-) -> tuple[Sequence[T], list[tuple[T, DeadLetter]]]:  # fmt: skip
+    connection: sa.Connection,
+    rows: Sequence[T],
+    write: Callable[[Sequence[T]], object],
+    what: str,
+    *,
+    is_trial: bool = False,
+) -> tuple[Sequence[T], list[tuple[T, DeadLetter]]]:
     """Write rows in order; returns the accepted rows, and each refused row with a dead letter that has no ids yet.
 
     Outside careful mode, a refusal is raised. `what` names a row in the letter. A trial leaves nothing written.

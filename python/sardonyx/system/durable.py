@@ -65,7 +65,7 @@ def temporary_beside(path: Path, mode: int = 0o666) -> Iterator[Path]:
 def delete_leftovers(folder: Path, is_own: Callable[[str], bool]) -> None:
     """Delete the temporary files that killed processes have left beside the names that `is_own` accepts.
 
-    Those of another host go once they are old. Locks could not tell more, since on many mounts they are local.
+    Another host's files are deleted once they are old. Locks would not help, since on many mounts they are local.
     """
     for temporary in folder.glob(".*-*"):
         if (found := _TEMPORARY.fullmatch(temporary.name)) and is_own(found["name"]):

@@ -61,7 +61,7 @@ def _is_chosen_by_spark_env() -> bool:
 
 
 def problem() -> str | None:
-    """What is wrong with the Java that Spark would use, with the remedy; or None."""
+    """A message with the remedy if the Java that Spark would use is missing or too old; otherwise None."""
     if _is_chosen_by_spark_env():
         return None
     java = _find()

@@ -213,8 +213,8 @@ impl Engine {
         best.map(|(due, _)| due)
     }
 
-    /// Whether a stream set that moves together with `set` has a timer up to `time`. Either the due timers or those
-    /// stream sets tell that, so the search ends with the shorter list.
+    /// Whether a stream set that moves together with `set` has a timer up to `time`. The search can go through the due
+    /// timers or through the stream sets of the convoy, and ends with the shorter list.
     #[inline]
     fn has_timer_in_convoy(&self, set: &StreamSetTime, time: i64) -> bool {
         let State { watermarks, timers, .. } = &self.state;

@@ -1,9 +1,10 @@
-//! Lets stream sets share their time, so that a document costs nothing for those that have nothing to do.
+//! Lets stream sets share their time, so that a document costs nothing for an idle stream set.
 //!
 //! Stream sets that follow the same streams and have the same [`Position`] stay alike. They form a *convoy*, which moves
-//! as one. A convoy of several sets has an agenda of the times at which their state expires, and visits only those sets.
+//! as one. A convoy of several sets has an agenda of the times at which each set's state expires. A move visits only the
+//! sets that are due.
 //!
-//! Whatever treats stream sets differently first calls [`Watermarks::scatter`], which gives each a convoy of its own.
+//! Code that treats stream sets differently first calls [`Watermarks::scatter`], which gives each a separate convoy.
 //! [`Watermarks::gather`] merges them again, once moving them has cost more than that. Convoys are not saved.
 
 use super::clocks::NEVER;
@@ -69,7 +70,7 @@ pub(super) struct Convoy {
     pub(super) upstream: Vec<StreamSetId>,
     /// The proxies of the slots that the members name.
     pub(super) proxies: SmallVec<StreamSlot, 2>,
-    /// The slots that each move visits: all that the members name, except those on the agenda.
+    /// The slots that each move visits: all slots of the members that are not on the agenda.
     pub(super) visited: SmallVec<StreamSlot, 2>,
     /// `None` for a single stream set, which each move visits.
     pub(super) agenda: Option<Box<Agenda>>,
@@ -130,7 +131,7 @@ impl Watermarks {
         found.chain(&set.origins).copied().collect()
     }
 
-    /// Gives each stream set a convoy of its own, whose number is the position of the set.
+    /// Gives each stream set a separate convoy, whose number is the position of the set.
     pub(super) fn scatter(&mut self) {
         if self.convoys.len() == self.sets.len() {
             return;

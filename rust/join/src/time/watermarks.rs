@@ -3,7 +3,7 @@
 //! The *clock* of a stream or stream set is its largest timestamp so far. A stream set's watermark is its clock, capped
 //! by the progress of the inputs that hold it (`holds.rs`), minus `lateness`. The clock of a set also follows the
 //! streams from which its streams are derived. `position.rs` and `mixed.rs` have the rules for undated documents,
-//! and `found_paths.rs` those for joins without a stream. Stream sets that are alike move as one (`convoys.rs`).
+//! and `found_paths.rs` the rules for joins without a stream. Stream sets that are alike move as one (`convoys.rs`).
 //!
 //! Time moves in three steps. `observe` records the timestamps of documents, and `choose_targets` gives each stream set
 //! a *target*. After the engine has fired the timers before the targets, `commit` moves the watermarks.

@@ -1,6 +1,7 @@
 //! Saving and loading subscriptions.
 //!
-//! Filters are used as they are in the file if its layout and version of Unicode are the current ones, and compiled again from their text otherwise.
+//! Filters are used as saved if the file has the current layout and version of Unicode. Otherwise they are compiled
+//! again from their text.
 //! Transformations and joins are always compiled again. See decision 0050 in `DECISIONS.md`.
 
 mod catalog;

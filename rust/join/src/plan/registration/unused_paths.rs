@@ -1,6 +1,6 @@
 //! Removes the paths of subscriptions that are gone.
 //!
-//! A subscription records every path that compiling it has interned, which includes those in the keys of its parts. A
+//! A subscription records every path that compiling it has interned, including the paths in the keys of its parts. A
 //! shared part may also keep a path that only its first subscriber has written. All other paths are unused. They are
 //! looked for once as many subscriptions have gone as remain, so the search costs a constant for each removal.
 
