@@ -58,6 +58,10 @@ def test_the_wait_for_retries_does_not_fill_a_tight_state():
     check_together(ServiceRunner(), mix(378, last="rebuilds"), 378)
 
 
+def test_a_join_whose_path_never_occurs_does_not_stop_the_joins_of_a_tight_state():
+    check_together(ServiceRunner(), mix(196, last="rebuilds"), 196)
+
+
 def test_business_dates_make_no_invoice_late():
     check_switch(ServiceRunner(), "business_dates", [0], size=10)
 

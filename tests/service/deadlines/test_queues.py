@@ -336,3 +336,72 @@ def test_retention_keeps_the_documents_since_the_last_snapshot_if_the_next_one_f
     rig.start()
     rig.publish(ship(9, 1000))
     assert rig.absent() == ["o2"]
+
+
+UNHEARD = "/unheard[id->a] FOLLOWED BY{a = b, 1 min} /unheard[id->b]"
+LAST_YEAR = -365 * 86_400
+
+
+def without_streams(query):
+    return query.replace("shop/", "/").replace("depot/", "/")
+
+
+def archived(number):
+    return Document(f"a{number}", f"<unheard><id>{number}</id></unheard>", "archive", at(LAST_YEAR + number))
+
+
+def set_up_joins(rig, *queries):
+    """Start with one quiet source, and return its poll."""
+    start(rig, depot := Feed(rig, "depot"), broker={"joins": {"state_bytes": LIMIT, "lateness": 0}})
+    for number, query in enumerate(queries):
+        rig.subscribe(query, f"other {number}" if number else "watch")
+    depot.poll()
+    rig.idle(0)
+    return depot.poll
+
+
+@pytest.mark.parametrize("heard", [0, 1], ids=["no time", "slow time"])
+def test_no_document_waits_for_the_time_of_a_join_that_does_not_follow_its_stream(rig, heard):
+    poll = set_up_joins(rig, SHIPPED.replace("1 min", "1 h"), UNHEARD)
+    rig.publish(*map(archived, range(heard)), *ORDERS[:16], SHIPS[13])
+    rig.idle(0)
+    assert queued_bytes(rig)
+    rig.idle(2, poll)
+    assert (len(rig.told()), queued_bytes(rig), kinds(rig)) == (1, 0, [])
+
+
+def test_documents_do_not_wait_for_the_time_that_they_would_give_a_join(rig):
+    poll = set_up_joins(rig, SHIPPED.replace("1 min", "1 h"), UNHEARD)
+    rig.publish(*ORDERS[:16])
+    rig.publish(*(replace(archived(number), timestamp=at(500 + number)) for number in (1, 2)))
+    assert "archive" in rig.service.stages.joins._timekeeper.queues.of("")
+    rig.idle(0)
+    rig.idle(2, poll)
+    assert (queued_bytes(rig), kinds(rig)) == (0, [])
+
+
+def test_waiting_documents_without_a_stream_move_the_time_of_their_join(rig):
+    poll = set_up_joins(rig, without_streams(UNSHIPPED))
+    rig.publish(*(replace(each, stream=None) for each in ORDERS[:14]))
+    assert queued_bytes(rig)
+    rig.idle(0)
+    rig.idle(2, poll)
+    assert (rig.absent(), queued_bytes(rig)) == ([f"o{n}" for n in range(11)], 0)
+
+
+@pytest.mark.parametrize("query", [SHIPPED, without_streams(SHIPPED)], ids=["named", "unnamed"])
+def test_a_join_that_has_no_time_keeps_no_document_in_the_state_of_another(rig, query):
+    poll = set_up_joins(rig, query, UNHEARD)
+    rig.publish(*ORDERS[:5], order("last", 1000))
+    rig.idle(0)
+    rig.idle(2, poll)
+    rig.publish(order("next", 1001))
+    assert rig.service.stages.joins._deadlines.engine("").stats()["join_state_bytes"] < len(ORDERS[0].payload)
+
+
+def test_a_busy_stream_with_a_slow_clock_delays_no_join_that_names_other_streams(rig):
+    poll = set_up_joins(rig, UNSHIPPED.replace("1 min", "1 s"), UNHEARD)
+    rig.publish(order(1))
+    for number in range(3):
+        rig.idle(9, lambda number=number: (poll(), rig.publish(archived(number))))
+    assert rig.absent() == ["o1"]

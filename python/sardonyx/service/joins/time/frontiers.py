@@ -23,7 +23,7 @@ _RESOLUTION = 4
 
 
 class ClockHistory:
-    """Records at which uptime the clock of a stream set reached each value.
+    """Records at which uptime the clock of a stream set, or of a waiting stream, reached each value.
 
     `Timekeeper` adds an entry at each tick, and uses the history to convert the moment at which a source caught up into
     event time. Old entries are thinned out. That only makes answers earlier, so no deadline fires too soon.
@@ -48,6 +48,10 @@ class ClockHistory:
                 if (later.since_us - kept[-1].since_us) * _RESOLUTION > idle.since_us - later.since_us:
                     kept.append(entry)
             self._entries = [*kept, idle]
+
+    def see(self, clock_us: int, uptime_us: int) -> None:
+        """Record a clock that has no `Idle` of its own."""
+        self.add((self._entries[-1] if self._entries else Idle()).seeing(clock_us, uptime_us))
 
     def before(self, uptime_us: int) -> Idle:
         """The last entry that began before an uptime.

@@ -2,6 +2,9 @@
 
 An input's progress is the later of two times: the largest timestamp among its documents, and the event time that its
 joins had reached when it last caught up. All times are microseconds.
+
+A join that names no stream waits for all inputs, but has the time of only those streams in which its paths have
+occurred. Its time may thus be unknown or far behind for ever, and must not be compared with documents of other streams.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import cache, partial
 from itertools import accumulate, chain, islice
 from types import MappingProxyType
 from typing import NamedTuple
@@ -24,6 +28,8 @@ __all__ = ["Arrivals", "BatchProgress", "InputReports", "TimeAt"]
 
 TimeAt = Callable[[StreamSet, datetime], int | None]
 """The event time that a stream set had reached at a moment; None if that is unknown."""
+_Clock = Callable[[datetime], int | None]
+"""The event time at a moment; None if that is unknown."""
 
 _NEVER_US = -(2**62)
 _FOREVER_US = 2**62
@@ -91,6 +97,17 @@ class _InputGroup:
     ended: list[tuple[datetime | None, Input]] = field(default_factory=list)
 
 
+class _Reader(NamedTuple):
+    """The time of a stream set, as a report needs it."""
+
+    time_at: _Clock
+    clock_us: int
+    """Its clock after the documents that are about to be joined."""
+
+
+_NO_READER = _Reader(lambda _: None, _NEVER_US)
+
+
 class InputReports:
     """Builds the reports for `JoinEngine.report_progress`.
 
@@ -116,9 +133,18 @@ class InputReports:
 
     def holding(self, owner: str, streams: Collection[str] | None) -> Iterator[Input]:
         """The inputs that hold an owner's joins of `streams` (None for all), as of the last `follow`."""
-        for table in (self._by_owner[name] for name in {"", owner} if name in self._by_owner):
-            for stream in table if streams is None else table.keys() & {None, *streams}:
-                yield from (source for _, source in table[stream].holding)
+        return (source for group in self._groups(owner, streams) for _, source in group.holding)
+
+    def hold_us(self, owner: str, streams: Collection[str] | None, time_at: _Clock) -> int:
+        """The least progress of the inputs that are `holding`, by the clock `time_at`."""
+        return _least_progress((group.holding for group in self._groups(owner, streams)), time_at, {})
+
+    def _groups(self, owner: str, streams: Collection[str] | None) -> list[_InputGroup]:
+        """The inputs that may carry any of `streams` (None for all) to an owner's joins."""
+        if streams is None:  # only the operator's joins may read all streams
+            return [self._operator_inputs]
+        tables = (self._by_owner[name] for name in {"", owner} if name in self._by_owner)
+        return [table[stream] for table in tables for stream in table.keys() & {None, *streams}]
 
     def follow(
         self, progress: Sequence[SourceProgress], uptime_us: int, is_stamped: Callable[[str | None], bool]
@@ -152,7 +178,7 @@ class InputReports:
         time_at: TimeAt,
         arrivals: Arrivals,
         until_us: int | None,
-        all_sets: Iterable[StreamSet],
+        all_sets: Sequence[StreamSet],
     ) -> list[InputProgress]:
         """The report for an owner's engine before `arrivals`, or before an advance to `until_us`.
 
@@ -162,49 +188,27 @@ class InputReports:
         tables = [self._by_owner[prefix] for prefix in {"", owner} if prefix in self._by_owner]
         if not tables:
             return []
-        readers: dict[str | None, list[StreamSet]] = {}
-        clocks: dict[int, int] = {}
+        readers = _readers(all_sets, arrivals, time_at)
+        lateness_us = max((stream_set.lateness_us for stream_set in all_sets), default=0)
         counted = arrivals.largest_us
-        lateness_us = 0
-        for stream_set in all_sets:
-            lateness_us = max(lateness_us, stream_set.lateness_us)
-            for stream in [None] if None in stream_set.streams else stream_set.streams:
-                readers.setdefault(stream, []).append(stream_set)
-            clocks[stream_set.stream_set_id] = clock_us = (
-                _NEVER_US if stream_set.clock_us is None else stream_set.clock_us
-            )
-            if any(map(stream_set.reads, arrivals.streams)):
-                clocks[stream_set.stream_set_id] = max(clock_us, arrivals.last_us)
-                if clock_us - stream_set.lateness_us > arrivals.first_us:
-                    counted = {}  # documents are joined one by one, so the first would make the others late
+        for stream_set in (each for each in all_sets if any(map(each.reads, arrivals.streams))):
+            if stream_set.clock_us is not None and stream_set.clock_us - stream_set.lateness_us > arrivals.first_us:
+                counted = {}  # documents are joined one by one, so the first would make the others late
         advanced_us = None if until_us is None else until_us + lateness_us
         horizon_us = max(
             bound_us for bound_us in (engine.clock_us, arrivals.last_us, advanced_us) if bound_us is not None
         )
-
-        def least_progress(inputs: Iterable[tuple[datetime | None, Input]], stream_set: StreamSet | None) -> int:
-            least_us = _FOREVER_US
-            for caught_up_at, source in inputs:
-                time_us = None if caught_up_at is None or stream_set is None else time_at(stream_set, caught_up_at)
-                if time_us is not None and time_us >= least_us:
-                    break  # the remaining inputs have caught up later
-                known = (time_us, source.largest_us, counted.get(source))
-                least_us = min(
-                    least_us, max((known_us for known_us in known if known_us is not None), default=_NEVER_US)
-                )
-            return least_us
-
         report = []
         for stream, groups in self._by_stream(tables, readable, readers):
-            stream_sets: list[StreamSet | None] = [*readers.get(stream, ()), *readers.get(None, ())]
+            of_any_stream = readers.get(None, [])
+            if named := readers.get(stream, []):
+                # These have their hold in the report for `_NO_STREAM`, where it delays no join that names its streams.
+                of_any_stream = [reader._replace(clock_us=_NEVER_US) for reader in of_any_stream]
             for holds in (True, False):
                 if lists := [inputs for group in groups if (inputs := group.holding if holds else group.ended)]:
                     times = [
-                        (
-                            min(least_progress(inputs, reader) for inputs in lists),
-                            clocks[reader.stream_set_id] if reader else _NEVER_US,
-                        )
-                        for reader in stream_sets or [None]
+                        (_least_progress(lists, reader.time_at, counted), reader.clock_us)
+                        for reader in [*named, *of_any_stream] or [_NO_READER]
                     ]
                     if (time_us := _common_progress(times, holds=holds)) < horizon_us:
                         report.append(InputProgress(stream, None if time_us == _NEVER_US else time_us, holds))
@@ -223,6 +227,53 @@ class InputReports:
                 yield stream, [table[key] for table in tables for key in (stream, None) if key in table]
         if readable is None and None in named:
             yield _NO_STREAM, [self._operator_inputs]
+
+
+def _readers(all_sets: Sequence[StreamSet], arrivals: Arrivals, time_at: TimeAt) -> dict[str | None, list[_Reader]]:
+    """The times that need a hold before `arrivals`, by stream. Those of joins that name no stream are under None.
+
+    A stream set whose paths may occur in `arrivals` for the first time is listed twice: with its own time, and with the
+    one that it would then have. The stream sets that already follow those streams supply the latter.
+    """
+    streams = {stream or None for stream in arrivals.streams}
+    followers = {each.stream_set_id: each for each in all_sets if any(map(each.follows, streams))}
+
+    @cache
+    def time_of_arrivals(moment: datetime) -> int | None:
+        return min(_known(time_at(follower, moment) for follower in followers.values()), default=None)
+
+    def time_if_found(stream_set: StreamSet, moment: datetime) -> int | None:
+        return max(_known([time_at(stream_set, moment), time_of_arrivals(moment)]), default=None)
+
+    readers: dict[str | None, list[_Reader]] = {}
+    for stream_set in all_sets:
+        clock_us = _NEVER_US if stream_set.clock_us is None else stream_set.clock_us
+        moved_us = max(clock_us, arrivals.last_us)
+        is_follower = stream_set.stream_set_id in followers
+        times = [_Reader(partial(time_at, stream_set), moved_us if is_follower else clock_us)]
+        if not is_follower and any(map(stream_set.reads, streams)):
+            times.append(_Reader(partial(time_if_found, stream_set), moved_us))
+        for stream in [None] if None in stream_set.streams else stream_set.streams:
+            readers.setdefault(stream, []).extend(times)
+    return readers
+
+
+def _known(times_us: Iterable[int | None]) -> Iterator[int]:
+    return (time_us for time_us in times_us if time_us is not None)
+
+
+def _least_progress(
+    lists: Iterable[Iterable[tuple[datetime | None, Input]]], time_at: _Clock, counted: Mapping[Input, int]
+) -> int:
+    """The least progress in some lists of an `_InputGroup`. `counted` is as `Arrivals.largest_us`."""
+    least_us = _FOREVER_US
+    for inputs in lists:
+        for caught_up_at, source in inputs:
+            time_us = None if caught_up_at is None else time_at(caught_up_at)
+            if time_us is not None and time_us >= least_us:
+                break  # the remaining inputs have caught up later
+            least_us = min(least_us, max(_known([time_us, source.largest_us, counted.get(source)]), default=_NEVER_US))
+    return least_us
 
 
 def _common_progress(times: Sequence[tuple[int, int]], *, holds: bool) -> int:

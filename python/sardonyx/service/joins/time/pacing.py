@@ -1,7 +1,8 @@
 """Decides which documents wait in the `JoinQueues`, and when they are joined.
 
 A document that is ahead of a hold cannot expire. It is still joined at once while the state is small, so that its pairs
-are not delayed. Otherwise it waits until the hold has reached it, which merges the inputs by event time.
+are not delayed. Otherwise it waits until the hold has reached it, which merges the inputs by event time. An
+input has reached a document at the latest when it catches up afterwards, so no wait depends on the time of a join.
 
 The queue is one more input of its owner's joins. Documents leave it sorted by time, and are named in the log for a
 replay. They do not wait beyond `hold_timeout`, because one dead source would then stop the owner's other joins for
@@ -175,7 +176,8 @@ class Pacing:
         if not (timekeeper.is_started and self._settings.join_queue_bytes):
             return {}
         stream_sets = engine.stream_sets()
-        reports = (queued, timekeeper.backlog_progress(owner, arrivals), timekeeper.holds(owner, arrivals))
+        holds = timekeeper.source_progress(owner, arrivals) + timekeeper.retry_holds(owner, engine)
+        reports = (queued, timekeeper.backlog_progress(owner, arrivals), holds)
         holds_of = cache(lambda stream: [_hold_us(stream, stream_sets, report) for report in reports])
         waiting = {}
         for position, time_us in self._event_times(documents) if any(reports) else ():
@@ -234,15 +236,17 @@ class Pacing:
         queue = self._queues.of(owner)
         size = _state_bytes(engine)
         thresholds = self._thresholds(owner, engine)
-        arrivals = Arrivals(queue.keys(), max(summary.last_us for summary in queue.values()))
-        if size < thresholds.for_backlogs or self.is_overflowing(owner):
-            report = []
-        elif size < thresholds.for_all:
-            report = self._timekeeper.backlog_progress(owner, arrivals)
-        else:
-            report = self._timekeeper.holds(owner, arrivals)
+        stream_sets = engine.stream_sets()
+        holds_us = dict.fromkeys(queue, _FOREVER_US)
+        if size >= thresholds.for_backlogs and not self.is_overflowing(owner):
+            only_backlogs = size < thresholds.for_all
+            retries = [] if only_backlogs else self._timekeeper.retry_holds(owner, engine)
+            for stream, summary in queue.items():
+                source_us = self._timekeeper.queue_hold_us(owner, stream, stream_sets, only_backlogs=only_backlogs)
+                if (hold_us := min(source_us, _hold_us(stream, stream_sets, retries))) < summary.last_us:
+                    holds_us[stream] = hold_us
         first_us = {stream: summary.first_us for stream, summary in queue.items()}
-        until_us = _with_blocked_streams(first_us, engine.stream_sets(), report)
+        until_us = _with_blocked_streams(first_us, holds_us, stream_sets)
         return {stream: time_us for stream, time_us in until_us.items() if first_us[stream] <= time_us}
 
 
@@ -263,18 +267,23 @@ def _hold_us(stream: str, stream_sets: Iterable[StreamSet], report: Collection[I
 
 
 def _with_blocked_streams(
-    first_us: Mapping[str, int], stream_sets: Sequence[StreamSet], report: Sequence[InputProgress]
+    first_us: Mapping[str, int], holds_us: Mapping[str, int], stream_sets: Sequence[StreamSet]
 ) -> dict[str, int]:
-    """The hold of each waiting stream, given its first time. Documents that stay in the queue hold their partners too.
+    """Lower the holds of the waiting streams, given their first times: documents that stay hold their partners too.
 
-    >>> stream_sets = [StreamSet(0, streams, None, None, None, False) for streams in (["a", "b"], ["b", "c"])]
-    >>> _with_blocked_streams({"b": 20, "c": 15}, stream_sets, [InputProgress("a", 10)])
-    {'b': 10, 'c': 20}
+    Streams are partners if one join follows both. The times of other streams may be any distance apart.
+
+    >>> stream_sets = [StreamSet(0, streams, None, None, None, False) for streams in (["b", "c"], [None])]
+    >>> _with_blocked_streams({"b": 20, "c": 15, "d": 15}, {"b": 10, "c": 90, "d": 90}, stream_sets)
+    {'b': 10, 'c': 20, 'd': 90}
     """
-    until_us = dict.fromkeys(first_us, _FOREVER_US)
+    groups = {tuple(stream for stream in first_us if each.follows(stream or None)) for each in stream_sets}
+    until_us = dict(holds_us)
     while True:
-        blocked = [InputProgress(stream, max(time_us, first_us[stream])) for stream, time_us in until_us.items()]
-        lowered = {stream: _hold_us(stream, stream_sets, [*report, *blocked]) for stream in first_us}
+        lowered = dict(until_us)
+        for partners in filter(None, groups):
+            blocked_us = min(max(until_us[stream], first_us[stream]) for stream in partners)
+            lowered |= {stream: min(lowered[stream], blocked_us) for stream in partners}
         if lowered == until_us:
             return until_us
         until_us = lowered

@@ -64,7 +64,8 @@ class JoinQueues:
 
         The progress of a caught-up input follows that clock, and so passes the documents that were stored before.
         """
-        times_us = [summary.last_us for stream, summary in self.of(owner).items() if stream_set.follows(stream)]
+        waiting = self.of(owner).items()
+        times_us = [summary.last_us for stream, summary in waiting if stream_set.follows(stream or None)]
         if times_us and (stream_set.clock_us is None or stream_set.clock_us < max(times_us)):
             return stream_set._replace(clock_us=max(times_us))
         return stream_set

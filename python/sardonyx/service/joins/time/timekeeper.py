@@ -126,6 +126,8 @@ class Timekeeper:
         """By owner, the stream sets at the last tick."""
         self._histories: dict[tuple[str, int], ClockHistory] = {}
         """By owner and stream set."""
+        self._queue_histories: dict[tuple[str, str], ClockHistory] = {}
+        """By owner and stream, the history of the largest timestamp that waits in the queue."""
         self._saved_idle: dict[str, Mapping[int | None, Idle]] = {}
 
     def start(self) -> None:
@@ -380,17 +382,38 @@ class Timekeeper:
         """As `progress_for`, without the documents that wait in the store."""
         return self._report(self._inputs, owner, arrivals, until_us)
 
-    def holds(self, owner: str, arrivals: Arrivals) -> list[InputProgress]:
-        """As `source_progress`, with the waits for publishers' retries, during which the state grows too."""
-        report = self.source_progress(owner, arrivals)
-        if (engine := self._deadlines.engine(owner)) is None:
-            return report
+    def retry_holds(self, owner: str, engine: JoinEngine) -> list[InputProgress]:
+        """The waits for publishers' retries, during which the state grows as it does behind a source."""
+        report: list[InputProgress] = []
         for outage in self._awaited_retries(owner, engine):
             waiting = {stream for found in engine.stream_sets() if found.has_absences for stream in found.streams}
             streams = waiting if outage.stream is None else [outage.stream]
             since_us = self._read_before(outage, engine)
-            report = [*report, *(InputProgress(stream, since_us) for stream in streams)]
+            report += (InputProgress(stream, since_us) for stream in streams)
         return report
+
+    def queue_hold_us(self, owner: str, stream: str, stream_sets: Iterable[StreamSet], *, only_backlogs: bool) -> int:
+        """The least progress of the sources for which the queued documents of a stream wait.
+
+        A source has passed every document that was waiting when it caught up, whatever the time of the joins. Otherwise
+        a join that has no time yet, or that of a slower stream, would wait for what only these documents can bring.
+        """
+        inputs = self._backlogs if only_backlogs else self._inputs
+        history = self._queue_histories.get((owner, stream)) or ClockHistory()
+        readable = self._deadlines.readable(owner)
+
+        def time_at(reader: StreamSet, moment: datetime) -> int | None:
+            waited_us = history.before(self._uptime.total_us - self._lag_us(moment)).clock_us
+            times_us = (waited_us, self._time_at(owner, reader, moment))
+            return max((time_us for time_us in times_us if time_us is not None), default=None)
+
+        holds_us = []
+        for reader in (stream_set for stream_set in stream_sets if stream_set.reads(stream)):
+            streams = self._streams_of(owner, reader)
+            if streams is not None and readable is not None:
+                streams = [name for name in streams if name in readable]
+            holds_us.append(inputs.hold_us(owner, streams, partial(time_at, reader)))
+        return min(holds_us, default=_LAST_US)
 
     def backlog_progress(self, owner: str, arrivals: Arrivals) -> list[InputProgress]:
         """As `source_progress`, for the sources that read a backlog."""
@@ -443,13 +466,17 @@ class Timekeeper:
 
     def _time_at(self, owner: str, stream_set: StreamSet, moment: datetime) -> int | None:
         """The time of a stream set at a moment, before `lateness` is subtracted; None if it had no document then."""
-        lag_us = max(microseconds((self._running_at or moment) - moment), 0)
+        lag_us = self._lag_us(moment)
         history = self._histories.get((owner, stream_set.stream_set_id))
         idle = Idle() if history is None else history.before(self._uptime.total_us - lag_us)
         if idle.clock_us is None or (time_us := self._idle_time_us(stream_set, idle, lag_us)) is None:
             return None
         # `grace` is for the time that passes without documents, not for the watermark that documents have set.
         return max(time_us + stream_set.lateness_us, idle.clock_us)
+
+    def _lag_us(self, moment: datetime) -> int:
+        """The time from a moment to the last tick."""
+        return max(microseconds((self._running_at or moment) - moment), 0)
 
     def _idle_of(self, owner: str, stream_set: StreamSet) -> Idle:
         """The `Idle` of a stream set at the last tick."""
@@ -483,6 +510,7 @@ class Timekeeper:
                 self._histories[key] = history = histories.get(key) or ClockHistory()
                 if stream_set.clock_us is not None:
                     history.add(self._idle_of(owner, stream_set))
+        self._follow_queues(joined_us)
         self.outages.follow(progress, self.pauses.follow(progress, self._started_at), now)
         self.recovery.follow(self.outages, now, self._uptime.total_us)
         self.frontiers.expire()  # `progress` may be older than the last report before documents
@@ -490,6 +518,14 @@ class Timekeeper:
         for owner in list(self._catching_up):
             if not (self.queues.of(owner) or self.has_backlog(owner)):
                 del self._catching_up[owner]
+
+    def _follow_queues(self, uptime_us: int) -> None:
+        histories = self._queue_histories
+        self._queue_histories = {}
+        for owner in self.queues.owners():
+            for stream, summary in self.queues.of(owner).items():
+                self._queue_histories[owner, stream] = history = histories.get((owner, stream)) or ClockHistory()
+                history.see(summary.last_us, uptime_us)
 
     def _follow_inputs(self, progress: Sequence[SourceProgress], now: datetime) -> None:
         backlogs = [source for source in progress if _reads_backlog(source, now)]
