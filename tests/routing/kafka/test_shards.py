@@ -183,7 +183,8 @@ def test_shards_from_an_empty_site_until_they_are_turned_off(
             orders.publish(20)
             orders.check()
             indexes = [one.indexes for one in (*first.matchers.values(), *last.matchers.values())]
-            until(lambda: all(len(each) == 1 for each in indexes), "that former indexes are dropped")
+            current = {worker.dispatcher.plan[0]}
+            until(lambda: all(each.keys() == current for each in indexes), "that former indexes are dropped")
             sizes = [len(index.broker) for each in indexes for index in each.values()]
         heard = len(orders.expected)
         orders.publish(20)
