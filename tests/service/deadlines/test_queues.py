@@ -405,3 +405,18 @@ def test_a_busy_stream_with_a_slow_clock_delays_no_join_that_names_other_streams
     for number in range(3):
         rig.idle(9, lambda number=number: (poll(), rig.publish(archived(number))))
     assert rig.absent() == ["o1"]
+
+
+def test_a_new_stream_of_old_documents_does_not_borrow_the_time_of_a_live_one(rig):
+    def archive(name, number, stream, second):
+        return Document(f"{name}{number}", f"<{name}><id>{number}</id></{name}>", stream, at(LAST_YEAR + second))
+
+    poll = set_up_joins(rig, "/request[id->a] NOT FOLLOWED BY{a = b, 1 min} /reply[id->b]", UNSHIPPED)
+    rig.publish(order(1, 0))
+    rig.idle(0)
+    rig.idle(2, poll)
+    rig.publish(archive("request", 1, "archive", 0), archive("request", 2, "archive", 500), order(2, 1))
+    rig.idle(0)
+    poll(archive("reply", 1, "depot", 5))
+    rig.idle(0)
+    assert (rig.absent(), kinds(rig)) == ([], [])

@@ -240,7 +240,12 @@ def _readers(all_sets: Sequence[StreamSet], arrivals: Arrivals, time_at: TimeAt)
 
     @cache
     def time_of_arrivals(moment: datetime) -> int | None:
-        return min(_known(time_at(follower, moment) for follower in followers.values()), default=None)
+        times_us = {key: time_at(follower, moment) for key, follower in followers.items()}
+        timed = [follower for key, follower in followers.items() if times_us[key] is not None]
+        # A stream without a time may be any distance behind the others.
+        if not all(any(follower.follows(stream) for follower in timed) for stream in streams):
+            return None
+        return min(_known(times_us.values()), default=None)
 
     def time_if_found(stream_set: StreamSet, moment: datetime) -> int | None:
         return max(_known([time_at(stream_set, moment), time_of_arrivals(moment)]), default=None)
