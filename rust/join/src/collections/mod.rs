@@ -8,3 +8,4 @@ pub(crate) mod persistent;
 pub(crate) mod point_sets;
 pub(crate) mod slab;
 pub(crate) mod slice_pool;
+pub(crate) mod time_map;

@@ -5,7 +5,8 @@
 //! `black_box` keeps the compiler from removing unused reads.
 //!
 //! Prefetching serves the workload of the benchmark `esper`, in which each of 10,000 customers has a pattern.
-//! Without it, that workload takes about a third longer.
+//! Without it, that workload takes about a third longer. Timers and expiries read what was stored `lateness` or a window
+//! ago, which has left the cache in any busy stream.
 
 use super::Engine;
 use super::publish::ExtractedDocument;
@@ -15,6 +16,10 @@ use crate::plan::conditions::Form;
 use crate::plan::parts::{EdgeId, Source, SourceId};
 use crate::plan::population::Population;
 use crate::plan::streams::flows::Origin;
+use crate::plan::totals::groupings::Grouping;
+use crate::state::tuples::documents::name_hash;
+use crate::state::tuples::tuple::NOT_POSTED;
+use crate::time::timers::TimerTask;
 use sardonyx_index::cache_lines::{prefetch, prefetch_text};
 use std::hint::black_box;
 
@@ -24,6 +29,9 @@ const MAX_ITEMS: usize = 4 * PREFETCH_DOCUMENTS;
 /// A smaller plan or state stays in the cache anyway.
 const MIN_SOURCES: usize = 128;
 const MIN_TUPLES: usize = 1024;
+const MIN_TIMERS: usize = 1024;
+/// A longer posting list is not loaded whole.
+const MAX_POSTINGS: usize = 8;
 
 /// An edge that probably holds between a stored left tuple and a new right tuple, with their sources.
 type LikelyPair = (EdgeId, [SourceId; 2]);
@@ -38,7 +46,7 @@ fn stage<T>(items: impl Iterator<Item = T>) -> Vec<T> {
 
 /// Runs one stage, and starts loading its results.
 #[inline]
-fn load<'t, T>(items: impl Iterator<Item = &'t T>) -> Vec<&'t T> {
+fn load<'t, T: ?Sized>(items: impl Iterator<Item = &'t T>) -> Vec<&'t T> {
     let list = stage(items);
     list.iter().for_each(|item| prefetch(*item));
     list
@@ -48,7 +56,7 @@ fn load<'t, T>(items: impl Iterator<Item = &'t T>) -> Vec<&'t T> {
 pub(super) fn prefetch_documents(population: &Population, engine: &Engine, documents: &[ExtractedDocument<'_>]) {
     let parts = population.parts();
     let is_plan_large = parts.sources.count() >= MIN_SOURCES;
-    if !is_plan_large && engine.state.tuples.count() < MIN_TUPLES {
+    if !is_plan_large && engine.state.tuples.count() < MIN_TUPLES && engine.state.timers.count() < MIN_TIMERS {
         return;
     }
     let witnesses = load(documents.iter().flat_map(|document| &document.witnesses.tuples));
@@ -56,7 +64,14 @@ pub(super) fn prefetch_documents(population: &Population, engine: &Engine, docum
         prefetch(&*witness.values);
         witness.text.iter().for_each(|text| prefetch_text(&text.xml));
     }
-    prefetch_expiring(engine, documents);
+    let Some(last) = documents.last() else { return };
+    let watermark = engine.state.watermarks.minus_lateness(last.time);
+    documents.iter().for_each(|document| engine.state.prefetch_name(name_hash(document.stream, document.id)));
+    prefetch_expiring(engine, last.stream, watermark, documents.len());
+    if population.has_deadlines() {
+        prefetch_due(engine, watermark, is_plan_large);
+        prefetch_series(population, engine, &witnesses);
+    }
     let pairs = prefetch_partners(population, engine, &witnesses);
     if is_plan_large {
         let watching = pairs.iter().filter(|_| population.has_deadlines()).map(|(_, [left, _])| *left);
@@ -65,19 +80,69 @@ pub(super) fn prefetch_documents(population: &Population, engine: &Engine, docum
         prefetch_queries(population, engine, &pairs);
         if population.has_deadlines() {
             prefetch_shapes(&sources);
-            prefetch_groupings(population, &witnesses);
         }
     }
 }
 
-/// Loads the tuples that the documents will expire, from the queues for the last document's stream and root paths.
-fn prefetch_expiring(engine: &Engine, documents: &[ExtractedDocument<'_>]) {
-    let (Some(last), state) = (documents.last(), &engine.state) else { return };
-    let watermark = state.watermarks.minus_lateness(last.time);
-    let slots = state.watermarks.slots_with_paths(state.watermarks.slot(last.stream.map(Origin::Stream)));
-    let entries =
-        slots.filter_map(|slot| state.expiry.queues.get(slot)).flat_map(|queue| queue.near_front(documents.len()));
-    prefetch_tuples(engine, &stage(entries.filter(|(until, ..)| *until < watermark).map(|(_, id, _)| *id)));
+/// Loads about `count` tuples that a watermark will expire, from the queues for a stream and its root paths.
+fn prefetch_expiring(engine: &Engine, stream: Option<&str>, watermark: i64, count: usize) {
+    let state = &engine.state;
+    let slots = state.watermarks.slots_with_paths(state.watermarks.slot(stream.map(Origin::Stream)));
+    let entries = slots.filter_map(|slot| state.expiry.queues.get(slot)).flat_map(|queue| queue.near_front(count));
+    let ids = stage(entries.filter(|(until, ..)| *until < watermark).map(|(_, id, _)| *id));
+    prefetch_tuples(engine, &ids);
+    // The last posting of each value moves into the gap, which changes the cells of its tuple.
+    let tuples = || ids.iter().filter_map(|id| state.tuples.get(*id));
+    let cells = tuples().flat_map(|tuple| &tuple.cells).filter(|cell| cell.posting != NOT_POSTED);
+    let lists = load(cells.map(|cell| state.values.postings(cell.value)).filter(|postings| postings.len() > 1));
+    tuples().for_each(|tuple| state.prefetch_name(tuple.roots[0].name_hash));
+    let moved = stage(lists.into_iter().filter_map(|postings| Some(postings.last()?.tuple)));
+    moved.iter().for_each(|id| state.tuples.prefetch(*id));
+    moved.iter().for_each(|id| prefetch(&*state.tuples[*id].cells));
+}
+
+/// Loads the watches and series that a watermark will fire or expire.
+fn prefetch_due(engine: &Engine, watermark: i64, is_plan_large: bool) {
+    let (timers, watches) = (&engine.state.timers, &engine.absences.watches);
+    let sets = stage(timers.heads().take(PREFETCH_DOCUMENTS).take_while(|(timer, _)| timer.due < watermark));
+    let due = sets.iter().flat_map(|(_, set)| timers.iter_set(*set).take_while(|timer| timer.due < watermark));
+    let mut series = Vec::new();
+    let mut watch_ids = stage(sets.iter().flat_map(|(_, set)| watches.expiring(*set, watermark)));
+    for timer in due.take(MAX_ITEMS) {
+        match timer.task() {
+            TimerTask::Next(id) | TimerTask::Absence(id) => watch_ids.push(id),
+            TimerTask::Total(id) => series.push(id),
+            TimerTask::Quiet => {}
+        }
+    }
+    let tuples = watches.prefetch_watches(&watch_ids);
+    prefetch_tuples(engine, &tuples);
+    let groupings = engine.totals.prefetch_firing(&series);
+    if let Some((_, set)) = sets.first().filter(|_| !series.is_empty()) {
+        engine.totals.prefetch_trimmed(*set, watermark, PREFETCH_DOCUMENTS);
+    }
+    if is_plan_large {
+        prefetch_groupings(&groupings);
+    }
+}
+
+/// Loads the first grouping that each witness adds to, and its series if it has one key.
+fn prefetch_series(population: &Population, engine: &Engine, witnesses: &[&Witness<'_>]) {
+    let listed = stage(witnesses.iter().filter_map(|witness| {
+        let groupings = population.parts().sources.get(witness.source)?.groupings.get()?;
+        Some((groupings.listed_under(witness.values.last()?.operand), *witness))
+    }));
+    let first = stage(listed.into_iter().filter_map(|(groupings, witness)| Some((&**groupings.first()?, witness))));
+    first.iter().for_each(|(grouping, _)| prefetch(*grouping));
+    let keys = stage(first.iter().filter_map(|(grouping, witness)| {
+        let [key] = grouping.key.keys[..] else { return None };
+        Some((*grouping, &*witness.values.iter().find(|value| value.operand == key)?.value))
+    }));
+    for (grouping, _) in &first {
+        black_box(grouping.any_query(population).right.nodes.len());
+    }
+    engine.totals.prefetch_arrivals(&keys);
+    first.iter().for_each(|(grouping, _)| prefetch(&grouping.any_query(population).right.nodes[0]));
 }
 
 /// Loads the last tuples on the posting list of each compared value.
@@ -94,10 +159,19 @@ fn prefetch_partners(population: &Population, engine: &Engine, witnesses: &[&Wit
         state.values.prefetch(id);
         Some((source, &operand.as_right, id))
     }));
-    let postings =
-        stage(known.into_iter().filter(|(_, edges, _)| !edges.is_empty()).flat_map(|(source, edges, id)| {
-            state.values.postings(id).iter().rev().take(2).map(move |posting| (source, edges, posting))
-        }));
+    let joined = known.into_iter().filter(|(_, edges, _)| !edges.is_empty());
+    let lists = stage(joined.map(|(source, edges, id)| (source, edges, state.values.postings(id))));
+    lists.iter().filter_map(|(.., postings)| postings.last()).for_each(prefetch);
+    // A new tuple reads the head and the watch of each earlier tuple, even if that has a partner.
+    let earlier = || lists.iter().flat_map(|(.., postings)| postings.iter().rev().take(MAX_POSTINGS).skip(2));
+    for posting in earlier() {
+        prefetch(&state.heads[posting.tuple as usize]);
+        engine.absences.watches.prefetch_pins(posting.tuple);
+    }
+    earlier().for_each(|posting| engine.absences.watches.prefetch_watch(posting.tuple));
+    let postings = stage(lists.iter().flat_map(|(source, edges, postings)| {
+        postings.iter().rev().take(2).map(move |posting| (*source, *edges, posting))
+    }));
     let partners = stage(
         postings
             .into_iter()
@@ -157,23 +231,11 @@ fn prefetch_shapes(sources: &[&Source]) {
     load(shapes.iter().filter_map(|shape| shape.form.as_deref())).into_iter().for_each(Form::prefetch);
 }
 
-/// Loads the first grouping that each witness adds to.
-fn prefetch_groupings(population: &Population, witnesses: &[&Witness<'_>]) {
-    let listed = witnesses.iter().filter_map(|tuple| {
-        let groupings = population.parts().sources.get(tuple.source)?.groupings.get()?;
-        Some(groupings.listed_under(tuple.values.last()?.operand))
-    });
-    let listed = stage(listed);
-    let groupings = || listed.iter().filter_map(|list| list.first());
-    for grouping in groupings() {
-        black_box((grouping.key.source, grouping.queries.first().copied(), grouping.thresholds.since()));
-    }
-    for grouping in groupings() {
-        black_box((grouping.any_query(population).right.nodes.len(), grouping.thresholds.base.nodes.len()));
-    }
-    for grouping in groupings() {
-        let tree = &grouping.thresholds.base;
-        black_box((grouping.any_query(population).right.nodes[0], tree.root().windows, tree.root().bounds.1.get(0)));
-        black_box((tree.ranks[0], tree.conditions[0].0.min_total));
+/// Loads the conditions of some groupings.
+fn prefetch_groupings(groupings: &[&Grouping]) {
+    for tree in load(groupings.iter().map(|grouping| &*grouping.thresholds.base)) {
+        prefetch(tree.root());
+        prefetch(&tree.ranks[0]);
+        prefetch(&tree.conditions[0]);
     }
 }

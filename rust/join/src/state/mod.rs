@@ -251,7 +251,7 @@ impl State {
 
     /// Whether a stored tuple can no longer be undone, so that watches may refer to it.
     pub(crate) fn is_committed(&self, id: TupleId) -> bool {
-        self.uncommitted.binary_search(&(self.tuples[id].serial, id)).is_err()
+        self.uncommitted.is_empty() || self.uncommitted.binary_search(&(self.tuples[id].serial, id)).is_err()
     }
 
     /// Removes the tuples and seen documents of the attempt. Their entries stay in [`ExpiryQueues`] until they are due

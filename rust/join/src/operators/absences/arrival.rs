@@ -181,7 +181,7 @@ impl AbsenceOperator<'_> {
             let watch = &self.watches.by_id[id];
             let may_matter = if is_next && self.state.is_late_for(&self.state.tuples[right], watch.stream_set) {
                 false
-            } else if is_next && time == self.state.tuples[left].time {
+            } else if is_next && time == self.state.heads[left as usize].time {
                 self.probe_tied_next(population, id, right);
                 return;
             } else if is_next {

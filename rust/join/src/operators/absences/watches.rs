@@ -160,6 +160,20 @@ impl Watches {
         }
     }
 
+    /// Loads some watches, and returns their left tuples and partners.
+    pub(crate) fn prefetch_watches(&self, ids: &[WatchId]) -> Vec<TupleId> {
+        ids.iter().for_each(|id| self.by_id.prefetch(*id));
+        let watches = || ids.iter().map(|id| &self.by_id[*id]).filter(|watch| watch.packed.is_empty());
+        watches().for_each(|watch| prefetch(&*watch.partners));
+        let partners = watches().filter_map(|watch| Some(watch.partners.first()?.tuple));
+        watches().map(|watch| watch.left).chain(partners).collect()
+    }
+
+    /// The idle watches that expire when the watermark of a stream set moves here.
+    pub(crate) fn expiring(&self, set: StreamSetId, watermark: i64) -> impl Iterator<Item = WatchId> {
+        self.idle.queue(set).into_iter().flatten().take_while(move |(end, _)| *end < watermark).map(|(_, id)| *id)
+    }
+
     pub(crate) fn announced_expiries(&mut self) -> [&mut Announcements; 2] {
         [self.idle.announced(), self.silences.announced_expiries()]
     }

@@ -55,6 +55,10 @@ impl MergeSortTree {
     fn ranks_between(&self, node: &MergeSortNode, (before, after): (Amount, Amount)) -> &[u32] {
         let is_reached = |rank: &u32, total: Amount| self.conditions[*rank as usize].0.min_total <= total;
         let ranks = &self.ranks[node.ranks.clone()];
+        // Most totals are below all constants.
+        if ranks.first().is_none_or(|rank| !is_reached(rank, after)) {
+            return &[];
+        }
         let above = &ranks[ranks.partition_point(|rank| is_reached(rank, before))..];
         if above.first().is_none_or(|rank| !is_reached(rank, after)) {
             return &[];

@@ -7,6 +7,7 @@
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use sardonyx_index::cache_lines::prefetch;
 use smallvec::SmallVec;
 use std::hash::BuildHasher;
 use std::num::NonZeroU32;
@@ -42,6 +43,12 @@ pub(super) fn spilled_bytes(value: &ValueKey) -> usize {
 }
 
 impl DistinctCounter {
+    /// Starts loading the last `count` values.
+    #[inline]
+    pub(super) fn prefetch(&self, count: usize) {
+        prefetch(&self.occurrences[self.occurrences.len().saturating_sub(count)..]);
+    }
+
     pub(super) fn value(&self, at: usize) -> &ValueKey {
         &self.occurrences[at].value
     }

@@ -55,8 +55,8 @@ impl TotalOperator<'_> {
         let (mut count, mut pending) = (0, Vec::new());
         let bounds = block_bounds(population, &population.queries()[subscription.last_step()]);
         for (id, due) in self.open_moments(population, subscription) {
-            let rows =
-                self.totals.moments[&(id, due)].rows.iter().filter(|row| row.counts_for(subscription.since, &bounds));
+            let rows = self.totals.entries[id].moments.get(due).into_iter().flat_map(|moment| &moment.rows);
+            let rows = rows.filter(|row| row.counts_for(subscription.since, &bounds));
             let mut rows: Vec<_> = rows.collect();
             count += usize::from(!rows.is_empty());
             if !rows.is_empty() && pending.len() < limit {

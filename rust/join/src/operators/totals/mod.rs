@@ -31,6 +31,7 @@ mod fire;
 pub(crate) mod inspect;
 pub(crate) mod losses;
 pub(crate) mod moment;
+mod prefetch;
 mod prefix_sums;
 pub(crate) mod row_measures;
 pub(crate) mod rows;

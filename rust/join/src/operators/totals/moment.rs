@@ -72,7 +72,7 @@ pub(crate) struct Moment {
     pub(crate) is_past: bool,
 }
 
-/// The size of a moment without its rows, in a B-tree whose nodes are half full.
+/// The size of a moment without its rows, in a `TimeMap` that is half full.
 pub(super) const MOMENT_BYTES: usize = 2 * (size_of::<Moment>() + 16);
 
 impl Moment {

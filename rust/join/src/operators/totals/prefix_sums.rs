@@ -5,6 +5,7 @@
 //! here too.
 
 use crate::plan::totals::amount::{Amount, Decimal};
+use sardonyx_index::cache_lines::prefetch;
 use std::ops::Range;
 
 #[derive(Debug)]
@@ -39,6 +40,12 @@ impl PrefixSums {
     fn scale_maxima(&self) -> impl Iterator<Item = usize> {
         let last = self.summands.len().checked_sub(1);
         std::iter::successors(last, |at| self.summands[*at].finer.map(|finer| finer as usize))
+    }
+
+    /// Starts loading the last `count` values.
+    #[inline]
+    pub(super) fn prefetch(&self, count: usize) {
+        prefetch(&self.summands[self.summands.len().saturating_sub(count)..]);
     }
 
     pub(super) fn value(&self, at: usize) -> Decimal {

@@ -7,7 +7,7 @@ use super::distinct::ValueKey;
 use super::moment::{Moment, RowOrigin, SeriesRow};
 use super::row_measures::RowMeasures;
 use super::series::SeriesValue;
-use super::state::{SeriesId, TotalState, moments_of};
+use super::state::{SeriesId, TotalState};
 use crate::collections::number_sets::SetPool;
 use crate::plan::identity::stable_names::StableName;
 use crate::plan::population::Population;
@@ -171,10 +171,11 @@ impl TotalState {
                 writer.option(row.origin.as_ref(), write_origin);
             }
         }
-        let moments = self.moments.range(moments_of(id)).chain(self.departed.range(moments_of(id)));
+        let departed = self.departed.range((id, i64::MIN)..=(id, i64::MAX));
+        let moments = entry.moments.range(..).chain(departed.map(|((_, time), moment)| (*time, moment)));
         writer.length(moments.clone().count());
-        for ((_, time), moment) in moments {
-            writer.write_i64(*time);
+        for (time, moment) in moments {
+            writer.write_i64(time);
             format.write_moment(writer, moment);
         }
     }

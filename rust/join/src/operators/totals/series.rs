@@ -14,8 +14,11 @@ use super::table::ColumnTable;
 use crate::plan::totals::amount::{Amount, Decimal};
 use crate::plan::totals::block_bounds::BlockBounds;
 use crate::plan::totals::groupings::GroupingKey;
+use sardonyx_index::cache_lines::prefetch;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use std::ops::Range;
+
+const PREFETCHED_VALUES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SeriesValue {
@@ -124,6 +127,17 @@ impl Series {
 
     pub(super) fn len(&self) -> usize {
         self.stamps.len()
+    }
+
+    /// Starts loading the latest timestamps and values.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch(&self.stamps[self.stamps.len().saturating_sub(PREFETCHED_VALUES)..]);
+        match &self.column {
+            SeriesColumn::Roots => {}
+            SeriesColumn::Texts(texts) => texts.prefetch(PREFETCHED_VALUES),
+            SeriesColumn::Numbers(sums) => sums.prefetch(PREFETCHED_VALUES),
+        }
     }
 
     pub(super) fn column(&self) -> &SeriesColumn {

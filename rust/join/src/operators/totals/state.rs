@@ -10,6 +10,7 @@ use super::moment::{MOMENT_BYTES, Moment, SeriesRow};
 use super::series::Series;
 use super::table::ColumnTable;
 use crate::collections::slab::Slab;
+use crate::collections::time_map::TimeMap;
 use crate::plan::population::Population;
 use crate::plan::registration::change_log::{LogPosition, QueryChange};
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -43,10 +44,11 @@ pub(super) struct GroupingSeries {
 #[derive(Debug)]
 pub(super) struct SeriesEntry {
     /// The position of the grouping in `TotalState::groups`.
-    group: u32,
+    pub(super) group: u32,
     /// The values of the keys, as one verbatim value.
     pub(super) key: Box<str>,
     pub(super) series: Series,
+    pub(super) moments: TimeMap<Moment>,
     /// The series is trimmed once the watermark has passed this time.
     trim_at: i64,
     stream_set: StreamSetId,
@@ -69,14 +71,13 @@ impl SeriesEntry {
 #[derive(Debug, Default)]
 pub(crate) struct TotalState {
     pub(super) groups: Slab<GroupingSeries>,
-    group_ids: HashMap<GroupingKey, u32, FixedState>,
+    pub(super) group_ids: HashMap<GroupingKey, u32, FixedState>,
     pub(super) entries: Slab<SeriesEntry>,
-    pub(super) moments: BTreeMap<(SeriesId, i64), Moment>,
     /// The moments without rows at which an advance has reported a departure. They are kept apart because an earlier
     /// row does not reopen them. They only prevent a second report if the departure is evaluated again.
     pub(super) departed: BTreeMap<(SeriesId, i64), Moment>,
-    expiry: SetExpiries<SeriesId>,
-    hasher: RandomState,
+    pub(super) expiry: SetExpiries<SeriesId>,
+    pub(super) hasher: RandomState,
     /// Set if the state has possible losses from stored data.
     pub(crate) loss_aliases: Option<LossAliases>,
     /// The population version at the last `sync_with`.
@@ -86,10 +87,6 @@ pub(crate) struct TotalState {
     value_count: usize,
     /// The number of tree nodes visited, for statistics.
     pub(super) searches: u64,
-}
-
-pub(super) fn moments_of(id: SeriesId) -> RangeInclusive<(SeriesId, i64)> {
-    (id, i64::MIN)..=(id, i64::MAX)
 }
 
 impl TotalState {
@@ -107,8 +104,10 @@ impl TotalState {
 
     /// Returns the timestamp, stream set and verbatim key of each open moment.
     pub(crate) fn open_keys(&self) -> impl Iterator<Item = (i64, StreamSetId, &str)> {
-        let open = self.moments.iter().filter(|(_, moment)| moment.is_open());
-        open.map(|((id, time), _)| (*time, self.entries[*id].stream_set, &*self.entries[*id].key))
+        self.entries.iter().flat_map(|(_, entry)| {
+            let open = entry.moments.range(..).filter(|(_, moment)| moment.is_open());
+            open.map(|(time, _)| (time, entry.stream_set, &*entry.key))
+        })
     }
 
     pub(super) fn grouping(&self, id: SeriesId) -> &Arc<Grouping> {
@@ -165,7 +164,8 @@ impl TotalState {
         }
         let series = Series::for_grouping(&grouping.key);
         let stream_set = grouping.stream_set;
-        let id = entries.insert(SeriesEntry { group, key: key.into(), series, trim_at: i64::MAX, stream_set });
+        let moments = TimeMap::default();
+        let id = entries.insert(SeriesEntry { group, key: key.into(), series, moments, trim_at: i64::MAX, stream_set });
         table.insert_unique(hash, id, |id| hasher.hash_one(&*entries[*id].key));
         self.bytes += SERIES_BYTES + key.len() + entries[id].series.memory_bytes();
         id
@@ -173,8 +173,8 @@ impl TotalState {
 
     fn remove_series(&mut self, id: SeriesId, timers: &mut Timers) {
         let Some(entry) = self.entries.remove(id) else { return };
-        while let Some(time) = self.first_moment(id) {
-            self.take_moment(id, time);
+        for (time, moment) in entry.moments.range(..) {
+            self.bytes -= moment.memory_bytes();
             timers.remove(entry.stream_set, entry.timer(id, time));
         }
         self.forget_departed(id, i64::MAX);
@@ -210,8 +210,11 @@ impl TotalState {
             self.trim_after(id, time);
         }
         self.bytes += moment.memory_bytes();
-        let moments = if has_departed { &mut self.departed } else { &mut self.moments };
-        moments.insert((id, time), moment);
+        if has_departed {
+            self.departed.insert((id, time), moment);
+        } else {
+            self.entries[id].moments.insert(time, moment);
+        }
     }
 
     /// `is_past` says that the watermark has passed `time`, so that the row counts for later totals but triggers none.
@@ -244,15 +247,15 @@ impl TotalState {
     /// moment from the start of `times` on may be appended.
     pub(super) fn ensure_timer(&mut self, id: SeriesId, times: RangeInclusive<i64>, timers: &mut Timers) {
         let (first, last) = times.into_inner();
-        let suffices = |((_, time), moment): (&(SeriesId, i64), &Moment)| moment.is_open() || *time == last;
-        if first <= last && last < i64::MAX && !self.moments.range((id, first)..=(id, last)).any(suffices) {
+        let suffices = |(time, moment): (i64, &Moment)| moment.is_open() || time == last;
+        if first <= last && last < i64::MAX && !self.entries[id].moments.range(first..=last).any(suffices) {
             self.entries[id].set_timer(id, last, timers);
             self.insert_moment(id, last, Moment::default());
         }
     }
 
     fn add_to_moment(&mut self, id: SeriesId, time: i64, row: SeriesRow, is_past: bool, timers: &mut Timers) {
-        let Some(moment) = self.moments.get_mut(&(id, time)) else {
+        let Some(moment) = self.entries[id].moments.get_mut(time) else {
             if !is_past {
                 self.entries[id].set_timer(id, time, timers);
             }
@@ -268,23 +271,23 @@ impl TotalState {
     /// Takes the values from the timestamp `from` on out of a series, because a new row belongs before them. Moments
     /// that an advance has evaluated get their timers again.
     fn reopen(&mut self, id: SeriesId, from: i64, timers: &mut Timers) {
-        let entry = &self.entries[id];
+        let entry = &mut self.entries[id];
         if entry.series.last_time() < Some(from) {
             return;
         }
         let start = entry.series.first_at_or_after(from, 0..entry.series.len());
         // Values without a moment are behind the watermark. A row can still precede them, since the watermark can be
         // set back and buckets load old tuples.
-        let passed = entry.series.values_from(start).filter(|(time, ..)| !self.moments.contains_key(&(id, *time)));
+        let passed = entry.series.values_from(start).filter(|(time, ..)| entry.moments.get(*time).is_none());
         let passed: Vec<_> = passed.collect();
-        for ((_, time), moment) in self.moments.range_mut((id, from)..=(id, i64::MAX)) {
+        let mut reopened = Vec::new();
+        for (time, moment) in entry.moments.range_mut(from..) {
             if !std::mem::take(&mut moment.is_appended) {
                 break;
             }
-            if moment.is_open() {
-                entry.set_timer(id, *time, timers);
-            }
+            reopened.extend(moment.is_open().then_some(time));
         }
+        reopened.into_iter().for_each(|time| entry.set_timer(id, time, timers));
         self.edit_series(id, |series| series.truncate(start));
         for (time, row) in passed {
             self.add_to_moment(id, time, row, true, timers);
@@ -293,7 +296,7 @@ impl TotalState {
 
     /// Removes an open moment for evaluation, after appending all earlier rows to the series.
     pub(super) fn take_open_moment(&mut self, id: SeriesId, time: i64) -> Option<Moment> {
-        self.moments.get(&(id, time)).filter(|moment| moment.is_open())?;
+        self.entries[id].moments.get(time).filter(|moment| moment.is_open())?;
         self.append_before(id, time);
         let mut moment = self.take_moment(id, time)?;
         if let Some(departed) = self.departed.remove(&(id, time)) {
@@ -304,7 +307,7 @@ impl TotalState {
     }
 
     pub(super) fn moment_after(&self, id: SeriesId, time: i64) -> Option<i64> {
-        self.moments.range((id, time + 1)..=(id, i64::MAX)).next().map(|((_, time), _)| *time)
+        self.entries[id].moments.range(time + 1..).next().map(|(time, _)| time)
     }
 
     fn forget_departed(&mut self, id: SeriesId, end: i64) {
@@ -321,16 +324,16 @@ impl TotalState {
 
     /// Whether a moment before `time` waits for its timer.
     pub(crate) fn is_open_before(&self, id: SeriesId, time: i64) -> bool {
-        let earlier = self.moments.range((id, i64::MIN)..(id, time)).rev().map(|(_, moment)| moment);
+        let earlier = self.entries[id].moments.range(..time).rev().map(|(_, moment)| moment);
         earlier.take_while(|moment| !moment.is_appended).any(Moment::is_open)
     }
 
     fn first_moment(&self, id: SeriesId) -> Option<i64> {
-        self.moments.range(moments_of(id)).next().map(|((_, time), _)| *time)
+        self.entries[id].moments.range(..).next().map(|(time, _)| time)
     }
 
     fn take_moment(&mut self, id: SeriesId, time: i64) -> Option<Moment> {
-        let mut moment = self.moments.remove(&(id, time))?;
+        let mut moment = self.entries[id].moments.remove(time)?;
         self.bytes -= moment.memory_bytes();
         moment.normalise();
         Some(moment)
@@ -361,8 +364,8 @@ impl TotalState {
 
     /// Appends the moments before `end` that were behind the watermark, and so have no timer.
     fn append_before(&mut self, id: SeriesId, end: i64) {
-        let earlier = self.moments.range((id, i64::MIN)..(id, end)).rev();
-        let times: Vec<i64> = earlier.take_while(|(_, moment)| !moment.is_appended).map(|(key, _)| key.1).collect();
+        let earlier = self.entries[id].moments.range(..end).rev();
+        let times: Vec<i64> = earlier.take_while(|(_, moment)| !moment.is_appended).map(|(time, _)| time).collect();
         for time in times.into_iter().rev() {
             let Some(moment) = self.take_moment(id, time) else { continue };
             self.append(id, time, &moment);

@@ -35,6 +35,12 @@ impl State {
         }
     }
 
+    /// Loads the place of a document in the index of names.
+    #[inline]
+    pub(crate) fn prefetch_name(&self, name_hash: u64) {
+        std::hint::black_box(self.documents_by_name.find(name_hash, |_| true).copied());
+    }
+
     /// Whether the state has a tuple of any document with the same stream and id as a document of `tuple`.
     pub(crate) fn has_stored_namesake(&self, tuple: &Tuple) -> bool {
         tuple.roots.iter().any(|root| {
