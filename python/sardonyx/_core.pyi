@@ -734,12 +734,14 @@ class JoinPlan:
         inputs: Sequence[tuple[str | None, int | None, bool]],
         advance_us: int | None,
         advances: Sequence[tuple[int, int, int]],
+        raised: Sequence[tuple[int, int]],
         void: bytes,
     ) -> JoinBucket:
         """Start a bucket on its concatenated parcels (uint8); `segments` is None for a table.
 
         `time` and the sorted `void` marks are from the batch before, or the marks from a first pass over the table.
         `inputs` are those of `JoinState.report_progress`. `advances` have a stream set, its clock and a time.
+        `raised` has the stream sets whose watermarks all buckets have allowed to rise, and how far.
         """
     def merge(self, segments: list[JoinSegment], is_serial: bool, time: JoinTime, void: bytes) -> Any:
         """One segment with what is still needed of these and has no `void` mark, if anything."""
@@ -761,6 +763,8 @@ class JoinBucket:
         """The new `segment`, `clock_us`, `watermarks`, `fired`, `hot_keys`, `void` and `tentative` marks, counts.
 
         `stream_sets` has the id, largest timestamp, next deadline and lateness of each stream set.
+        `allowed_watermarks` has the stream sets that this bucket's deadlines allow to move further, how far, and
+        whether that holds even if a mark is void.
         """
 
 def join_in_step(

@@ -29,6 +29,8 @@ RESPELLED_TOTAL = 344
 """The seed of a scenario that registers a running total again, in another spelling."""
 RESENT_TO_A_NEW_JOIN = 724
 """The seed of a scenario that sends a document again after a join of a slower stream was added."""
+READER_AHEAD = 111, 147
+"""The seeds of scenarios in which the streams of a chain's last step are ahead of those of its first step."""
 SAME_FAILURE_TWICE = 880
 """The seed of a scenario with rules, in which two documents with one id lead to the same dead letter."""
 
@@ -37,7 +39,8 @@ each_generator = pytest.mark.parametrize("make", [scenario_over_time, scenario_w
 
 
 def scenarios(count, make):
-    for seed in dict.fromkeys((*range(SEED, SEED + count), RESPELLED_TOTAL, RESENT_TO_A_NEW_JOIN, SAME_FAILURE_TWICE)):
+    known = (RESPELLED_TOTAL, RESENT_TO_A_NEW_JOIN, *READER_AHEAD, SAME_FAILURE_TWICE)
+    for seed in dict.fromkeys((*range(SEED, SEED + count), *known)):
         made = make(seed, pauses=True)
         try:
             without_ties(made, most=600)
@@ -275,9 +278,7 @@ def test_random_streams_that_restate_few_keys(tmp_path, count, queries):
                 xml = f"<{name}>{content}<n>{random.randint(1, 3)}</n></{name}>"
                 batch.append(Document(f"{second}-{number}", xml, stream, time))
             conflict = [replace(random.choice(earlier), payload=batch[0].payload)] if earlier else []
-            # In buckets, the readers in S would otherwise fire the publisher's deadlines before T has reached them.
-            tick = Document(f"tick {second}", "<tick/>", "T", max(each.timestamp for each in batch))
-            both.publish([*batch, tick, *conflict[: random.random() < 0.3]])
+            both.publish(batch + conflict[: random.random() < 0.3])
             if random.random() < 0.2:
                 both.advance(at(second + random.randint(0, 6)))
             earlier = batch
@@ -487,13 +488,110 @@ def test_a_quiet_stream_set_needs_no_tick_for_the_deadlines_of_another(tmp_path)
         assert both.cluster.times[own][:2] == (at(0), None)
 
 
-def test_the_watermark_of_a_reader_fires_the_deadlines_that_feed_it(tmp_path):
-    both = Both(
-        tmp_path, f"{UNSHIPPED} PUBLISH overdue", "overdue/result->r[.//id->a] FOLLOWED BY{a = b, 1 h} T/ship[id->b]"
-    )
-    both.publish(documents("order", [1], 0))
-    assert not both.cluster.publish(documents("other", [0], 30, stream="U"))
-    assert both.cluster.publish(documents("other", [0], 30, stream="T")).total() == 1
+UNPAID = "NOT FOLLOWED BY{a = c, 5 s} T/pay[id->c]"
+READERS = {
+    "chain": [f"S/order[id->a] NEXT{{a = b, 1 h}} S/order[id->b] {UNPAID}", UNSHIPPED],
+    "published": [f"{UNSHIPPED} PUBLISH overdue", f"overdue/result[.//id->a] {UNPAID}", UNSHIPPED],
+}
+"""The deadlines of the stream set {S} feed a stream set that also reads T."""
+
+
+@pytest.mark.parametrize("queries", READERS.values(), ids=READERS)
+def test_the_streams_of_a_reader_fire_no_deadline_upstream(tmp_path, queries):
+    both = Both(tmp_path, *queries)
+    both.publish(documents("order", range(9), 0))
+    assert not both.publish(documents("other", [0], 300, stream="T"))
+    assert not both.publish(documents("ship", range(7), 1))
+    found = both.publish(documents("other", [0], 300))
+    assert sorted(row[0] for row in found if row[1] == UNSHIPPED) == ["order0-7", "order0-8"]
+
+
+def test_answered_deadlines_upstream_do_not_hold_a_reader(tmp_path):
+    both = Both(tmp_path, *READERS["published"])
+    both.publish(documents("order", [0], 0) + documents("order", range(1, 30), 12))
+    assert both.publish(documents("ship", range(1, 29), 14)).total() == 2
+    assert both.publish(documents("other", [0], 300, stream="T")).total() == 1, "the open deadline is later"
+    assert both.put_off == 1
+    assert not both.publish(documents("other", [0], 400, stream="T"))
+    assert both.publish(documents("other", [0], 400)).total() == 3
+
+
+def test_a_stream_far_behind_its_reader_loads_only_its_first_deadlines(tmp_path):
+    both = Both(tmp_path, *(query.replace("10 s", "1 h") for query in READERS["published"]), buckets=1)
+    for second in range(0, 200, 20):
+        both.publish([documents("order", [number], number)[0] for number in range(second, second + 20)])
+    before = both.cluster.counts["join_loaded_units"]
+    for second in range(10_000, 10_003):
+        assert not both.publish(documents("other", [0], second, stream="T"))
+    assert both.cluster.counts["join_loaded_units"] - before == 3 * 2, "one order in each of the two buckets"
+
+
+@pytest.mark.parametrize("queries", READERS.values(), ids=READERS)
+def test_deadlines_that_an_advance_has_fired_hold_no_reader(tmp_path, queries):
+    both = Both(tmp_path, *queries, buckets=2)
+    both.publish(documents("order", [1, 2], 0) + documents("order", [1, 2], 1))
+    both.advance(at(2 if "NEXT" in queries[0] else 12))
+    assert both.publish(documents("pay", [1], 100, stream="T"))
+
+
+def test_a_conflict_in_each_batch_of_a_reader_does_not_hold_it(tmp_path):
+    both = Both(tmp_path, READERS["chain"][0].replace("5 s", "20 s"))
+    both.publish(documents("order", [1], 0) + documents("order", [1], 1) + documents("other", [1], 5))
+    both.publish(earlier := documents("pay", [100], 15, stream="T"))
+    found = []
+    for second in (30, 32, 34):
+        keys = "".join(f"<id>{second}-{number}</id>" for number in range(12))
+        conflict = replace(earlier[0], payload=f"<pay>{keys}</pay>")
+        earlier = documents("pay", [second], second, stream="T")
+        found.append(both.cluster.publish([*earlier, conflict]).total())
+        assert "void" in both.cluster.due
+    assert found == [0, 1, 0]
+
+
+def test_a_first_dated_document_takes_back_a_watermark_that_was_about_to_rise(tmp_path):
+    cluster = Both(tmp_path, READERS["chain"][0]).cluster
+    found = Counter()
+    for second, name, stream in ((100, "order", "S"), (101, "order", "S"), (102, "other", "S"), (200, "other", "T")):
+        cluster.arrival_us = at(second)
+        found += cluster.publish([replace(documents(name, [1], second, stream=stream)[0], timestamp=None)])
+    assert "raised" in cluster.due
+    cluster.arrival_us = at(202)
+    found += cluster.publish(documents("other", [9], 50, stream="T"))
+    found += cluster.publish(documents("other", [9], 5000, stream="T") + documents("other", [9], 5000))
+    assert found.total() == 1
+
+
+def test_a_reader_that_waits_for_a_deadline_upstream_asks_for_no_tick(tmp_path):
+    publisher = f"{UNSHIPPED.replace('10 s', '1 h')} PUBLISH overdue"
+    both = Both(tmp_path, publisher, "T/pay[id->c] NOT FOLLOWED BY{c = a, 5 s} overdue/result[.//id->a]", buckets=1)
+    both.publish([documents("order", [second], second)[0] for second in range(50)])
+    both.publish(documents("pay", ["x"], 10_000, stream="T"))
+    reader = max(both.cluster.times, key=lambda set_id: both.cluster.times[set_id].clock_us)
+    before = both.cluster.counts["join_loaded_units"]
+    assert not both.advance_one(reader, at(10_010))
+    assert both.cluster.counts["join_loaded_units"] - before <= 3
+    assert (both.cluster.times[reader].due_us, both.cluster.next_deadline_us) == (None, at(3600))
+    assert both.advance(at(10_010)).total() == 50 + 1
+
+
+@pytest.mark.parametrize("queries", READERS.values(), ids=READERS)
+@rounds(4, 150)
+def test_random_streams_whose_readers_are_ahead(tmp_path, count, queries):
+    """Each batch has one stream, so S and T take turns to be ahead."""
+    total = 0
+    for seed in range(SEED, SEED + count):
+        random = Random(seed)
+        both = Both(tmp_path / str(seed), *queries, buckets=1 + seed % 3)
+        seconds = {"S": 0, "T": 0}
+        for _ in range(16):
+            stream = random.choice("ST")
+            seconds[stream] += random.choice((1, 3, 8)) + random.random()
+            batch = []
+            for name in random.choices(("order", "order", "ship") if stream == "S" else ("pay",), k=3):
+                batch += documents(name, [random.randrange(4)], seconds[stream] - random.random(), stream=stream)
+            total += both.publish(batch).total()
+        total += both.advance(at(1000)).total()
+    assert total > count
 
 
 @pytest.mark.parametrize("pool", [RESTATED[:6], MONITORING], ids=["deadlines", "rules"])

@@ -251,6 +251,7 @@ impl JoinPlan {
         inputs: Inputs,
         advance_us: Option<i64>,
         advances: Vec<(u64, i64, i64)>,
+        raised: Vec<(u64, i64)>,
         void: &[u8],
     ) -> PyResult<JoinBucket> {
         let (parcels, segments) = (shared(parcels)?, segments.as_deref().map(segments_of));
@@ -266,6 +267,7 @@ impl JoinPlan {
             fired: time.fired.clone(),
             advance: advance_us,
             advances,
+            raised,
             void: marks_of(void),
         };
         let bucket = || Bucket::new(self.plan.clone(), settings.session.settings(), batch, parcels).map_err(malformed);
@@ -356,6 +358,8 @@ impl JoinBucket {
         dict.set_item("tentative", PyBytes::new(py, &tentative))?;
         dict.set_item("next_deadline_us", summary.next_deadline)?;
         dict.set_item("stream_sets", summary.stream_sets)?;
+        let allowed = summary.allowed_watermarks.iter().map(|each| (each.set, each.watermark, each.is_certain));
+        dict.set_item("allowed_watermarks", allowed.collect::<Vec<_>>())?;
         dict.set_item("open_deadlines", summary.open_deadlines)?;
         dict.set_item("documents", summary.documents)?;
         dict.set_item("late_documents", summary.late)?;

@@ -42,7 +42,7 @@ class Both:
 
     def publish(self, batch):
         found = self.cluster.publish(batch)
-        if self.cluster.fires_again:
+        while self.cluster.fires_again:
             self.put_off += 1
             found += self.cluster.advance(None)
         return self._compared(found, self.oracle.publish(batch))

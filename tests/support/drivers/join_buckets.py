@@ -139,6 +139,7 @@ class Cluster:
 
     def _repairing(self, task):
         task = replace(task, void=SimpleNamespace(value=bytes.fromhex(self.due.get("void", ""))))
+        task = replace(task, raised=tuple(map(tuple, self.due.get("raised", ()))))
         if "moved" not in self.due:
             return task
         labels = sorted(self.stores.keys() - {stages.SERIAL})

@@ -297,6 +297,20 @@ impl Shard {
         alarms.filter(|(_, own)| own.is_none_or(|own| names.contains(&own))).map(|(key, _)| key).collect()
     }
 
+    /// The time of the first stored alarm that is still to ring with a stream set.
+    pub(super) fn first_unrung_alarm(&self, set: StreamSetId) -> Option<i64> {
+        let (named, unnamed) = (self.alarms.rung_of(set), self.alarms.rung);
+        let family = self.plan.population().stream_sets().family_of(set);
+        let first = |segment: &Segment| match self.plan.deadline_sets.len() {
+            1 => segment.first_alarm(named.min(unnamed)),
+            _ => [(Some(set), named), (Some(family), named), (None, unnamed)]
+                .into_iter()
+                .filter_map(|(name, from)| segment.first_alarm_of(name, from))
+                .min(),
+        };
+        self.segments.iter().filter_map(first).min()
+    }
+
     /// The first open deadline of each loaded key and stream set.
     fn first_deadlines(&self, engine: &Engine) -> Map<(PartitionKey, StreamSetId), i64> {
         let mut first: Map<(PartitionKey, StreamSetId), i64> = Map::default();
@@ -324,28 +338,22 @@ impl Shard {
     /// Writes the alarms, the loaded keys, the emitted ids and the new possible losses. Returns a lower bound of the
     /// next deadline for each stream set that may have one.
     pub(super) fn flush_alarms(&mut self, engine: &Engine, builder: &mut SegmentWriter) -> Map<StreamSetId, i64> {
-        let mut next: Map<StreamSetId, i64> = Map::default();
-        for set in self.plan.deadline_sets.iter().copied() {
-            let (named, unnamed) = (self.alarms.rung_of(set), self.alarms.rung);
-            let family = self.plan.population().stream_sets().family_of(set);
-            let first = |segment: &Segment| match self.plan.deadline_sets.len() {
-                1 => segment.first_alarm(named.min(unnamed)),
-                _ => [(Some(set), named), (Some(family), named), (None, unnamed)]
-                    .into_iter()
-                    .filter_map(|(name, from)| segment.first_alarm_of(name, from))
-                    .min(),
-            };
-            if let Some(time) = self.segments.iter().filter_map(first).min() {
-                next.insert(set, time);
-            }
-        }
+        let unrung = self.plan.deadline_sets.iter().filter_map(|set| Some((*set, self.first_unrung_alarm(*set)?)));
+        let mut next: Map<StreamSetId, i64> = unrung.collect();
+        let mut open: Map<StreamSetId, i64> = Map::default();
         for ((key, set), due) in self.first_deadlines(engine) {
+            open.entry(set).and_modify(|earliest| *earliest = due.min(*earliest)).or_insert(due);
             let (index_keys, record) = alarm_record(due, key, Some(set));
             builder.add(index_keys, &record);
             next.entry(set).and_modify(|earliest| *earliest = due.min(*earliest)).or_insert(due);
             let rung = self.alarms.rung_of(set).min(due);
             self.alarms.rung_by_set.insert(set, rung);
         }
+        // A deadline that waits for one upstream needs no batch before that one has fired.
+        next.retain(|id, due| {
+            let upstream = engine.state.watermarks.set(*id).into_iter().flat_map(|set| &set.upstream);
+            upstream.filter_map(|id| open.get(id)).all(|earlier| *earlier >= *due)
+        });
         if let Some((mark, _)) = self.alarms.tentative.filter(|_| !self.alarms.loaded.is_empty()) {
             let needed = self.alarms.loaded.iter().filter(|(_, is_needed)| **is_needed);
             let keys = |writer: &mut Writer| needed.for_each(|(key, _)| write_key(writer, *key));
@@ -394,6 +402,17 @@ impl Engine {
         self.state.partition = Some(shard);
         quiet_keys.into_iter().for_each(|key| self.load_quiet_results(population, key));
         self.replay_loaded(population, loaded.expect("there is no limit"));
+    }
+
+    /// The first open deadline of each stream set, among the loaded keys that have none before `from(set)`.
+    pub(super) fn first_open_deadlines(&mut self, from: impl Fn(StreamSetId) -> i64) -> Map<StreamSetId, i64> {
+        let shard = take_shard(&mut self.state.partition);
+        let mut first: Map<StreamSetId, i64> = Map::default();
+        for ((_, set), due) in shard.first_deadlines(self).into_iter().filter(|((_, set), due)| from(*set) <= *due) {
+            first.entry(set).and_modify(|earliest| *earliest = due.min(*earliest)).or_insert(due);
+        }
+        self.state.partition = Some(shard);
+        first
     }
 
     /// Records that the deadlines left by earlier batches have fired up to `done`. Of the keys that were loaded for

@@ -5,6 +5,7 @@
 //! and is *void* if that delivery turned out to be a duplicate (`marks.rs`).
 
 use super::alarms::FiringProgress;
+use super::held_readers::AllowedWatermark;
 use super::marks::Marks;
 use super::segment::Segment;
 use crate::engine::outcome::Outcome;
@@ -38,6 +39,9 @@ pub struct BatchInput {
     /// Advances of single stream sets, after the documents: the stream set, its largest timestamp, and the time before
     /// which its timers fire. A document that moves that timestamp cancels the advance.
     pub advances: Vec<(StreamSetId, i64, i64)>,
+    /// For each stream set that all buckets have listed in [`BatchSummary::allowed_watermarks`] of the previous batch, the
+    /// minimum. If that batch has void marks, only certain entries count.
+    pub raised: Vec<(StreamSetId, i64)>,
     /// The sorted void marks of the previous batch, or of a first pass over the same table.
     pub void: Vec<u64>,
 }
@@ -85,6 +89,8 @@ pub struct BatchSummary {
     /// No deadline of a stream is due before this time; `None` if there is none.
     pub next_deadline: Option<i64>,
     pub stream_sets: Vec<StreamSetTimes>,
+    /// The stream sets whose watermarks this bucket allows to move further, and how far (`held_readers.rs`).
+    pub allowed_watermarks: Vec<AllowedWatermark>,
     /// The open deadlines of a table.
     pub open_deadlines: u64,
     /// Documents, late ones and duplicates included.

@@ -6,11 +6,13 @@
 //! bucket gets the largest timestamp of each stream, so all compute the same watermarks without communicating. The
 //! output comes in chunks, to bound memory.
 //!
-//! `marks.rs` explains marks, and `alarms.rs` explains alarms and the tentative mark.
+//! `marks.rs` explains marks, `alarms.rs` alarms and the tentative mark, and `held_readers.rs` how the deadlines of one
+//! stream set hold the watermark of another.
 
 use super::alarms::{FiredUntil, FiringProgress, PartitionKey};
 use super::batch::{BatchInput, BatchSummary, Chunk};
 use super::floors::Floors;
+use super::held_readers::{HeldReaders, fired_ahead, ring_upstream};
 use super::marks::Marks;
 use super::partition::{shard_of, take_shard};
 use super::plan::PartitionPlan;
@@ -29,7 +31,6 @@ use crate::engine::publish::OutputOptions;
 use crate::engine::saved::witnesses::decode_witnesses;
 use crate::operators::quiet::UnstoredResults;
 use crate::operators::totals::losses::LossAliases;
-use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::{ArrivedDocument, digests_differ};
@@ -64,6 +65,10 @@ enum BucketStep {
     Advance(StreamSetId, i64),
     /// Gives the watermarks the targets at which the batch ends.
     SetTargets,
+    /// Loads the keys with the first open deadlines upstream of these stream sets, if they are before the given times.
+    RingUpstream(Vec<(StreamSetId, i64)>),
+    /// Reports how far this bucket's deadlines allow the watermarks of readers to rise.
+    Allow(HeldReaders),
     /// Moves the watermarks of a table to their targets, and frees expired state.
     Expire,
     /// Returns to the watermarks of the batch before, once the deadlines that it has left have fired.
@@ -114,7 +119,7 @@ impl Bucket {
     /// If the parcels are malformed.
     pub fn new(plan: Arc<PartitionPlan>, settings: Settings, batch: BatchInput, parcels: SharedBytes) -> Read<Bucket> {
         let BatchInput { number, buckets, arrival, output_bytes, watermarks, progress, segments, .. } = batch;
-        let BatchInput { mut fired, advance, mut advances, void, .. } = batch;
+        let BatchInput { mut fired, advance, mut advances, void, raised, .. } = batch;
         let (mut engine, is_table) = (Engine::new(settings), segments.is_none());
         engine.state.partition =
             Some(Box::new(Shard::new(plan.clone(), &engine.state.settings, number, buckets, segments)));
@@ -161,7 +166,13 @@ impl Bucket {
         for (clock, stream, origin) in &clocks {
             let slot = engine.state.watermarks.register_stream(*stream);
             goes_back |= *origin != TimeOrigin::Arrival && engine.state.watermarks.expect_dated(slot, *clock);
+        }
+        engine.state.watermarks.raise(&raised);
+        let mut fed = Set::default();
+        for (clock, stream, _) in &clocks {
+            let slot = engine.state.watermarks.register_stream(*stream);
             engine.state.watermarks.record_beginning(slot, *clock, plan.version);
+            fed.extend(engine.state.watermarks.followers(slot));
         }
         // The floors may then lie above the dated documents.
         if let Some(fired) = fired.as_mut().filter(|_| goes_back) {
@@ -170,7 +181,12 @@ impl Bucket {
         engine.state.watermarks.beginnings.retain(plan.cohorts.iter().copied());
         engine.state.seen.newest_since = Some((plan.version, plan.newest_since));
         engine.state.watermarks.refuse_passed_times(plan.population());
-        let after = watermarks_after(&engine.state, plan.population(), &clocks, table_end);
+        let after = watermarks_after(&engine.state, &plan, &clocks, table_end);
+        // Only documents move watermarks, but the batch before may have left that move unfinished.
+        let moves_time = !is_table && !(clocks.is_empty() && raised.is_empty() && void.is_empty());
+        let held = if moves_time { HeldReaders::of(&after, &plan, &fed) } else { HeldReaders::default() };
+        let certain = fired.as_ref().filter(|_| void.is_empty());
+        let fired_ahead = certain.map(|fired| fired_ahead(&after, &plan, fired, &fed)).unwrap_or_default();
         advances.retain(|(set, clock, _)| after.set(*set).and_then(|set| after.clock_of(set)) == Some(*clock));
         pending.sort_unstable();
         for run in pending.chunk_by_mut(|a, b| a.0 == b.0) {
@@ -205,14 +221,20 @@ impl Bucket {
             summary,
         };
         if bucket.summary.clock.is_some() && bucket.plan.population().has_deadlines() {
-            bucket.plan_time(fired.as_ref(), advance.or(table_end.map(|end| end + 1)));
+            bucket.plan_time(fired.as_ref(), held, &fired_ahead, advance.or(table_end.map(|end| end + 1)));
             bucket.plan_advances(&advances);
         }
         Ok(bucket)
     }
 
     /// Queues the steps that fire timers. `fired` is the progress of the previous batch.
-    fn plan_time(&mut self, fired: Option<&FiringProgress>, advance: Option<i64>) {
+    fn plan_time(
+        &mut self,
+        fired: Option<&FiringProgress>,
+        held: HeldReaders,
+        fired_ahead: &[(StreamSetId, i64)],
+        advance: Option<i64>,
+    ) {
         let (before, plan) = (&self.engine.state.watermarks, self.plan.clone());
         let voided = fired.filter(|fired| self.void.binary_search(&fired.mark).is_ok());
         // By stream set: from where this batch fires, and where the batch before should have ended.
@@ -248,7 +270,7 @@ impl Bucket {
         shard.alarms.rung_by_set =
             fired.iter().flat_map(|fired| &fired.sets).map(|(set, until)| (*set, until.rung)).collect();
         self.engine.load_possible_losses();
-        // The batch before has left deadlines if it had a void mark.
+        // The batch before has left deadlines if it had a void mark, or has held a reader.
         if voided.is_some() || from != done {
             self.resumed = Some(self.engine.state.watermarks.clone());
             self.engine.state.watermarks.rewind(|set| from[&set]);
@@ -264,7 +286,16 @@ impl Bucket {
         let lagging = self.final_watermarks.lagging();
         let arrived = lagging.map(|(set, lag)| (set.id, lag.arrived_until.saturating_add(1)));
         self.steps.extend([ring, BucketStep::RingByClock(arrived.collect()), BucketStep::SetTargets]);
-        self.steps.push_back(BucketStep::Fire(FiringScope::Targets));
+        let firing = || {
+            let repeated = fired_ahead.iter().map(|(set, time)| BucketStep::Advance(*set, *time));
+            repeated.chain([BucketStep::Fire(FiringScope::Targets)])
+        };
+        self.steps.extend(firing());
+        if !held.is_empty() {
+            // The keys that the search loads may derive further deadlines that have fired.
+            self.steps.push_back(BucketStep::RingUpstream(held.goals()));
+            self.steps.extend(firing().chain([BucketStep::Allow(held)]));
+        }
         if let Some(time) = advance {
             let ends = self.final_watermarks.sets().iter().map(|set| (set.id, time)).collect();
             let scope = FiringScope::Advance { time, held: &[], only: None, is_by_clock: !self.is_table };
@@ -281,7 +312,7 @@ impl Bucket {
     fn ring_by_clock(&mut self, times: &[(StreamSetId, i64)]) -> Vec<PartitionKey> {
         let shard = shard_of(&mut self.engine.state.partition);
         let (mut ends, mut keys) = (Vec::new(), Vec::new());
-        for (set, time) in with_upstream(&self.final_watermarks, times.iter().copied()) {
+        for (set, time) in times.iter().filter_map(|(id, time)| Some((self.final_watermarks.set(*id)?, *time))) {
             let (lag, held_at) = (self.final_watermarks.lag(set), self.final_watermarks.held_at(set));
             ends.push((set.id, time.saturating_sub(lag.map_or(0, |lag| lag.length)).min(held_at)));
             if let Some(lag) = lag {
@@ -316,6 +347,7 @@ impl Bucket {
                 BucketStep::RingByClock(times) => {
                     let keys = self.ring_by_clock(&times);
                     self.engine.load_keys(population, keys);
+                    self.steps.push_front(BucketStep::RingUpstream(times));
                 }
                 BucketStep::Fire(scope) => bytes += self.fire(scope, BucketStep::Fire(scope), &mut chunk),
                 BucketStep::Advance(set, time) => {
@@ -324,6 +356,8 @@ impl Bucket {
                     bytes += self.fire(scope, BucketStep::Advance(set, time), &mut chunk);
                 }
                 BucketStep::SetTargets => self.engine.state.watermarks.aim_at(&self.final_watermarks),
+                BucketStep::RingUpstream(times) => ring_upstream(&mut self.engine, population, &times),
+                BucketStep::Allow(held) => self.summary.allowed_watermarks = held.allowed(&mut self.engine),
                 BucketStep::Expire => self.engine.move_watermarks(population),
                 BucketStep::Resume => {
                     self.resumed.take().into_iter().for_each(|before| self.engine.state.watermarks.return_to(before));
@@ -592,10 +626,11 @@ impl Bucket {
 /// its timestamps, so its streams share one time.
 fn watermarks_after(
     state: &State,
-    population: &Population,
+    plan: &PartitionPlan,
     clocks: &[(i64, Option<&str>, TimeOrigin)],
     table_end: Option<i64>,
 ) -> Watermarks {
+    let population = plan.population();
     let mut after = state.watermarks.clone();
     after.measure_windows(population);
     let Some(latest) = table_end.or(clocks.last().map(|(clock, ..)| *clock)) else { return after };
@@ -608,25 +643,17 @@ fn watermarks_after(
     }
     after.end_lags(population, Some(state.settings.hold_timeout_us));
     after.choose_targets();
-    after.commit(i64::MAX, |_, _| None);
+    // Some bucket may have an open deadline at any time from the new watermark of its stream set on.
+    after.commit(i64::MIN, |after, id| {
+        let set = after.set(id).filter(|_| plan.deadline_sets.contains(&id))?;
+        Some(after.target(set).unwrap_or_else(|| after.watermark(id)))
+    });
     after
 }
 
 /// Returns the step that loads the keys which can be due at the `target` watermarks.
 fn ring_for_targets(watermarks: &Watermarks, target: impl Fn(StreamSetId) -> i64) -> BucketStep {
-    let ends = watermarks.sets().iter().map(|set| (set.id, target(set.id).saturating_add(1)));
-    BucketStep::RingAlarms(with_upstream(watermarks, ends).map(|(set, end)| (set.id, end)).collect())
-}
-
-/// Gives the time of each stream set also to the sets upstream of it, whose earlier deadlines must fire first.
-fn with_upstream(
-    watermarks: &Watermarks,
-    times: impl Iterator<Item = (StreamSetId, i64)>,
-) -> impl Iterator<Item = (&StreamSetTime, i64)> {
-    let known = times.filter_map(|(id, time)| Some((watermarks.set(id)?, time)));
-    known.flat_map(|(set, time)| {
-        set.upstream.iter().filter_map(|id| watermarks.set(*id)).chain([set]).map(move |set| (set, time))
-    })
+    BucketStep::RingAlarms(watermarks.sets().iter().map(|set| (set.id, target(set.id).saturating_add(1))).collect())
 }
 
 fn outcome_bytes(outcome: &Outcome) -> usize {

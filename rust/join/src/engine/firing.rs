@@ -242,8 +242,8 @@ impl Engine {
         }
     }
 
-    /// In a bucket, the time up to which the readers of a stream set's results need them. An open timer cannot hold the
-    /// watermark of those readers, since the buckets would not agree on it.
+    /// In a bucket, the time to which the readers of a stream set's results move. No deadline before it is open
+    /// (`buckets/held_readers.rs`), so earlier timers were only derived again, and must not keep the readers waiting.
     #[inline]
     fn needed_downstream(&self, set: &StreamSetTime) -> Option<i64> {
         self.state.partition.as_ref().and_then(|_| self.state.watermarks.target_downstream(set))
@@ -264,7 +264,7 @@ impl Engine {
     fn due_in_scope(&self, timer: Timer, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<DueTimer> {
         let watermarks = &self.state.watermarks;
         let target = self.state.watermarks.target(set).filter(|_| matches!(scope, FiringScope::Targets));
-        let needed = target.and_then(|_| self.needed_downstream(set)).map(FiringLimit::Watermark);
+        let needed = target.and_then(|_| self.needed_downstream(set)).map(FiringLimit::Advance);
         let (until, is_final) = match target.map(FiringLimit::Watermark).filter(|until| until.fires(timer)) {
             Some(until) => {
                 let settled = until.at(watermarks.settled_at(set, until.time()).min(until.time()));

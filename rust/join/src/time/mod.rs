@@ -25,8 +25,8 @@
 //!   query of that pattern.
 //! - A derived document of a dated stream is late if an ended hold has delayed it. With a later timestamp, it would
 //!   give false pairs that look certain.
-//! - If the deadlines of one stream set feed another, the buckets on the executors fire them by the reader's watermark
-//!   too. Otherwise an open deadline would have to hold that watermark, on which the buckets could not agree.
+//! - If the deadlines of one stream set feed another, the first open one holds the reader's watermark. The buckets on
+//!   the executors need a further batch to agree on that deadline.
 //! - A plain window includes its start, because a quick reply often has the timestamp of its request.
 //! - A Spark stream does not apply `hold_timeout`, because a failing input stops the whole query. If the backlog of an
 //!   input is unknown, idle time passes only in empty batches, since an idle stream may have documents in that backlog.

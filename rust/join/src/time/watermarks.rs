@@ -195,6 +195,12 @@ impl Watermarks {
         self.convoy(set).target
     }
 
+    /// The watermark that a stream set's documents and inputs allow, if no deadline upstream holds it.
+    pub(crate) fn goal(&self, set: &StreamSetTime) -> i64 {
+        let convoy = self.convoy(set);
+        convoy.position.goal(self.lateness, convoy.hold)
+    }
+
     /// The largest timestamp of a stream set; `None` before its first document.
     pub(crate) fn clock_of(&self, set: &StreamSetTime) -> Option<i64> {
         self.convoy(set).clock()
@@ -284,10 +290,11 @@ impl Watermarks {
         self.following(slot).map(|set| set.id)
     }
 
-    /// The largest target of the stream sets that get the results of this one.
+    /// The largest target of the stream sets that get the results of this one, and whose watermarks are about to rise.
     #[inline]
     pub(crate) fn target_downstream(&self, set: &StreamSetTime) -> Option<i64> {
-        set.downstream.iter().filter_map(|position| self.target(&self.sets[*position as usize])).max()
+        let readers = set.downstream.iter().map(|position| self.convoy(&self.sets[*position as usize]));
+        readers.filter_map(|reader| reader.target.filter(|target| reader.position.watermark < *target)).max()
     }
 
     /// Whether the documents of a stream (`None`: of any stream) may reach a stream set.
@@ -613,6 +620,21 @@ impl Watermarks {
         for (convoy, set) in self.convoys.iter_mut().zip(&self.sets) {
             convoy.position.watermark = watermark(set.id);
             convoy.position.settled = convoy.position.watermark;
+        }
+        self.update_all_reader_times();
+    }
+
+    /// Raises the watermarks of some stream sets at once, as far as their documents still allow. A first dated
+    /// document may have taken one back. The caller must fire the timers that they pass.
+    pub(crate) fn raise(&mut self, watermarks: &[(StreamSetId, i64)]) {
+        if watermarks.is_empty() {
+            return;
+        }
+        self.scatter();
+        for (id, watermark) in watermarks {
+            if let Some(number) = self.set(*id).map(|set| set.convoy as usize) {
+                self.move_to(number, self.convoys[number].position.goal(self.lateness, i64::MAX).min(*watermark));
+            }
         }
         self.update_all_reader_times();
     }

@@ -5,8 +5,8 @@ sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets, 
 sardonyx-buckets/plan-HASH.bin   each join's key and placement, and since when it has run; a plan
                                  inherits from the one before
 
-Repairs are `moved`, the joins whose state goes to the serial bucket, and `void`, the marks of duplicates whose units
-are dropped, in hexadecimal.
+Repairs are `moved`, the joins whose state goes to the serial bucket; `void`, the marks of duplicates whose units are
+dropped, in hexadecimal; and `raised`, the stream sets whose watermarks no deadline upstream holds, with their new ones.
 """
 
 from __future__ import annotations

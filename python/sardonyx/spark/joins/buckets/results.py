@@ -21,11 +21,13 @@ from sardonyx.spark.schemas import JOINED_IN_FULL
 __all__ = [
     "bucket_count",
     "evaluate",
+    "has_void_deadlines",
     "hot_key_warning",
     "join_times",
     "latest_time",
     "must_fire_again",
     "next_deadline",
+    "raised_watermarks",
     "repairs_left",
     "void_marks",
     "warnings_of",
@@ -76,9 +78,35 @@ def void_marks(reports: Sequence[Mapping[str, Any]]) -> bytes:
     return np.unique(np.frombuffer(bytes.fromhex(void and void + reports[0]["tentative"]), "<u8")).tobytes()
 
 
-def must_fire_again(reports: Sequence[Mapping[str, Any]]) -> bool:
+def has_void_deadlines(reports: Sequence[Mapping[str, Any]]) -> bool:
     """Whether a batch's deadlines are put off to the next batch, because a void duplicate may have decided them."""
     return any(report["void"] for report in reports) and bool(reports[0]["tentative"])
+
+
+def raised_watermarks(reports: Sequence[Mapping[str, Any]]) -> dict[int, int]:
+    """The stream sets that a batch has held for deadlines upstream, with the watermarks that all buckets allow.
+
+    See rust/join/src/buckets/held_readers.rs. A void duplicate may have answered such a deadline.
+    """
+    if not reports:
+        return {}
+    is_void = has_void_deadlines(reports)
+    allowed = [
+        {set_id: time_us for set_id, time_us, is_certain in report["allowed_watermarks"] if is_certain or not is_void}
+        for report in reports
+    ]
+    common = set(allowed[0]).intersection(*allowed)
+    return {set_id: min(watermarks[set_id] for watermarks in allowed) for set_id in sorted(common)}
+
+
+def must_fire_again(reports: Sequence[Mapping[str, Any]]) -> bool:
+    """Whether a batch has left deadlines that are due to the next batch."""
+    raised = raised_watermarks(reports)
+    return has_void_deadlines(reports) or any(
+        due_us is not None and set_id in raised and due_us <= raised[set_id]
+        for report in reports
+        for set_id, _, due_us, _ in report["stream_sets"]
+    )
 
 
 def next_deadline(reports: Sequence[Mapping[str, Any]]) -> int | None:
@@ -115,7 +143,8 @@ def repairs_left(due: Mapping[str, Any], reports: Sequence[Mapping[str, Any]]) -
     """The repairs of the state that a batch leaves to the next. Without documents no bucket runs, and none is made."""
     if not reports:
         return due
-    return {"void": void.hex()} if (void := void_marks(reports)) else {}
+    repairs = {"void": void_marks(reports).hex(), "raised": list(map(list, raised_watermarks(reports).items()))}
+    return {name: repair for name, repair in repairs.items() if repair}
 
 
 def hot_key_warning(reports: Sequence[Mapping[str, Any]], buckets: int) -> str | None:

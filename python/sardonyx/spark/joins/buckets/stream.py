@@ -31,9 +31,9 @@ from sardonyx.spark.joins.buckets.moving import carried_segments
 from sardonyx.spark.joins.buckets.results import (
     bucket_count,
     evaluate,
+    has_void_deadlines,
     hot_key_warning,
     join_times,
-    must_fire_again,
     repairs_left,
     warnings_of,
 )
@@ -171,7 +171,7 @@ class BucketJoins:
             self._times.note_time_zones(time_zones(record["settings"]))
             self.times = join_times(reports)
             self.state_bytes = max(report["counts"]["join_state_bytes"] for report in reports)
-        if must_fire_again(reports):
+        if has_void_deadlines(reports):
             _LOG.warning(
                 "batch %s repeats a document with other content or keys, so its deadlines fire with the next batch",
                 batch_id,
@@ -191,6 +191,7 @@ class BucketJoins:
 
     def _with_repairs(self, spark: SparkSession, batch_id: int, task: BucketTask, due: Mapping[str, Any]) -> BucketTask:
         """The task, with what the buckets need to repair their state before they join; see `BatchLog`."""
+        task = replace(task, raised=tuple(map(tuple, due.get("raised", ()))))
         if "void" in due:
             self._repairs.append(void := spark.sparkContext.broadcast(bytes.fromhex(due["void"])))
             task = replace(task, void=void)

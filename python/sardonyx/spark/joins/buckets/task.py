@@ -65,7 +65,16 @@ Packet = tuple[int, int, bytes]
 
 _PLANS: dict[tuple[_core.Index, str | None], tuple[_core.JoinPlan, _core.Index]] = {}
 _CACHED_PLANS = 2
-_REPORTED = ("units", "hot_keys", "clock_us", "lateness_us", "next_deadline_us", "stream_sets", "open_deadlines")
+_REPORTED = (
+    "units",
+    "hot_keys",
+    "clock_us",
+    "lateness_us",
+    "next_deadline_us",
+    "stream_sets",
+    "allowed_watermarks",
+    "open_deadlines",
+)
 _MARKS = pa.field("marks", pa.list_(pa.uint64()))
 
 
@@ -91,6 +100,8 @@ class BucketTask:
     """The inputs of a stream that are not caught up after this batch."""
     advances: tuple[Advance, ...] = ()
     """As in `Timing`."""
+    raised: tuple[tuple[int, int], ...] = ()
+    """The `raised_watermarks` of a stream's last batch."""
 
     def route(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 1: from the columns of `WitnessTask` to packets."""
@@ -149,7 +160,7 @@ class BucketTask:
         segments = None if state is None else state.segments()
         settings = Extractor(self.witnesses.state).compiled
         batch = (parcels, number, self.buckets, self.witnesses.arrival_us)
-        timing = (self.progress, self.advance_us, self.advances)
+        timing = (self.progress, self.advance_us, self.advances, self.raised)
         bucket = plan.bucket(settings, *batch, time, segments, *timing, void)
         has_repeated = False
         warnings = Counter[JoinWarning]()
