@@ -278,7 +278,10 @@ def test_random_streams_that_restate_few_keys(tmp_path, count, queries):
                 xml = f"<{name}>{content}<n>{random.randint(1, 3)}</n></{name}>"
                 batch.append(Document(f"{second}-{number}", xml, stream, time))
             conflict = [replace(random.choice(earlier), payload=batch[0].payload)] if earlier else []
-            both.publish(batch + conflict[: random.random() < 0.3])
+            # T keeps up with S. Otherwise the publisher's deadlines that an advance has fired could delay the readers
+            # in buckets until the next advance.
+            tick = Document(f"tick {second}", "<tick/>", "T", max(each.timestamp for each in batch))
+            both.publish([*batch, tick, *conflict[: random.random() < 0.3]])
             if random.random() < 0.2:
                 both.advance(at(second + random.randint(0, 6)))
             earlier = batch
