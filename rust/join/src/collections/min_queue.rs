@@ -44,12 +44,21 @@ impl<T: Ord> MinQueue<T> {
 
     /// All items, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
-        self.near_front(usize::MAX)
+        self.sorted.iter().chain(self.others.iter().map(|Reverse(item)| item))
     }
 
-    /// Up to twice `count` items, which probably include most of the `count` smallest.
-    pub(crate) fn near_front(&self, count: usize) -> impl Iterator<Item = &T> {
-        self.sorted.iter().take(count).chain(self.others.iter().take(count).map(|Reverse(item)| item))
+    /// The items that pass `is_due`, in no particular order. If an item passes, so must all smaller ones.
+    pub(crate) fn due(&self, is_due: impl Fn(&T) -> bool + Copy) -> impl Iterator<Item = &T> {
+        // The children of an item in the heap are not smaller, so the search ends at each item that is not due.
+        let heap = self.others.as_slice();
+        let mut pending = VecDeque::from([0]);
+        let unsorted = std::iter::from_fn(move || {
+            let mut positions = std::iter::from_fn(|| pending.pop_front());
+            let at = positions.find(|at| heap.get(*at).is_some_and(|Reverse(item)| is_due(item)))?;
+            pending.extend([2 * at + 1, 2 * at + 2]);
+            Some(&heap[at].0)
+        });
+        self.sorted.iter().take_while(move |item| is_due(item)).chain(unsorted)
     }
 }
 
@@ -70,6 +79,7 @@ mod tests {
                 expected.retain(|item| item % 3 > 0);
             }
             let count = expected.partition_point(|item| *item < time);
+            assert_eq!(queue.due(|item| *item < time).count(), count);
             assert!(std::iter::from_fn(|| queue.pop_if(|item| *item < time)).eq(expected.drain(..count)));
             assert_eq!(queue.iter().count(), expected.len());
         }

@@ -31,7 +31,7 @@ const MIN_SOURCES: usize = 128;
 const MIN_TUPLES: usize = 1024;
 const MIN_TIMERS: usize = 1024;
 /// A longer posting list is not loaded whole.
-const MAX_POSTINGS: usize = 8;
+const MAX_POSTINGS: usize = 16;
 
 /// An edge that probably holds between a stored left tuple and a new right tuple, with their sources.
 type LikelyPair = (EdgeId, [SourceId; 2]);
@@ -67,7 +67,7 @@ pub(super) fn prefetch_documents(population: &Population, engine: &Engine, docum
     let Some(last) = documents.last() else { return };
     let watermark = engine.state.watermarks.minus_lateness(last.time);
     documents.iter().for_each(|document| engine.state.prefetch_name(name_hash(document.stream, document.id)));
-    prefetch_expiring(engine, last.stream, watermark, documents.len());
+    prefetch_expiring(engine, last.stream, watermark);
     if population.has_deadlines() {
         prefetch_due(engine, watermark, is_plan_large);
         prefetch_series(population, engine, &witnesses);
@@ -84,12 +84,12 @@ pub(super) fn prefetch_documents(population: &Population, engine: &Engine, docum
     }
 }
 
-/// Loads about `count` tuples that a watermark will expire, from the queues for a stream and its root paths.
-fn prefetch_expiring(engine: &Engine, stream: Option<&str>, watermark: i64, count: usize) {
+/// Loads the tuples that a watermark will expire, from the queues for a stream and its root paths.
+fn prefetch_expiring(engine: &Engine, stream: Option<&str>, watermark: i64) {
     let state = &engine.state;
     let slots = state.watermarks.slots_with_paths(state.watermarks.slot(stream.map(Origin::Stream)));
-    let entries = slots.filter_map(|slot| state.expiry.queues.get(slot)).flat_map(|queue| queue.near_front(count));
-    let ids = stage(entries.filter(|(until, ..)| *until < watermark).map(|(_, id, _)| *id));
+    let queues = slots.filter_map(|slot| state.expiry.queues.get(slot));
+    let ids = stage(queues.flat_map(|queue| queue.due(move |(until, ..)| *until < watermark)).map(|(_, id, _)| *id));
     prefetch_tuples(engine, &ids);
     // The last posting of each value moves into the gap, which changes the cells of its tuple.
     let tuples = || ids.iter().filter_map(|id| state.tuples.get(*id));
@@ -161,7 +161,10 @@ fn prefetch_partners(population: &Population, engine: &Engine, witnesses: &[&Wit
     }));
     let joined = known.into_iter().filter(|(_, edges, _)| !edges.is_empty());
     let lists = stage(joined.map(|(source, edges, id)| (source, edges, state.values.postings(id))));
-    lists.iter().filter_map(|(.., postings)| postings.last()).for_each(prefetch);
+    for (_, edges, postings) in &lists {
+        prefetch(&postings[postings.len().saturating_sub(MAX_POSTINGS)..]);
+        edges.keys().next().into_iter().for_each(prefetch);
+    }
     // A new tuple reads the head and the watch of each earlier tuple, even if that has a partner.
     let earlier = || lists.iter().flat_map(|(.., postings)| postings.iter().rev().take(MAX_POSTINGS).skip(2));
     for posting in earlier() {
