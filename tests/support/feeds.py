@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager
 from datetime import timedelta
+from email.utils import parsedate_to_datetime
 from pathlib import Path
 from ssl import SSLContext
 from typing import Any
@@ -28,6 +29,7 @@ class Site:
         self.pages: dict[str, tuple[int, bytes, dict[str, str]]] = {}
         self.asked: list[tuple[str, int]] = []
         self.queries: list[str] = []
+        self.targets: list[str] = []
         self.headers: list[Mapping[str, str]] = []
 
     def put(self, path: str, body: str | bytes, status: int = 200, **headers: str) -> None:
@@ -38,8 +40,12 @@ class Site:
         status, body, headers = self.pages.get(request.path, (404, b"", {}))
         if headers.get("ETag") and request.headers.get("If-None-Match") == headers["ETag"]:
             status, body = 304, b""
+        if request.if_modified_since and "ETag" not in headers and "Last-Modified" in headers:
+            is_unchanged = parsedate_to_datetime(headers["Last-Modified"]) <= request.if_modified_since
+            status, body = (304, b"") if is_unchanged else (status, body)
         self.asked.append((request.path, status))
         self.queries.append(request.query_string)
+        self.targets.append(request.raw_path)
         self.headers.append(request.headers)
         return web.Response(status=status, body=body, headers=headers)
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 import errno
 import ipaddress
 import os
+import re
 import socket
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import aiohttp
 from yarl import URL
@@ -31,6 +32,7 @@ __all__ = [
     "check_url",
     "client",
     "connector",
+    "exact_url",
     "is_allowed",
     "reason",
     "session",
@@ -44,6 +46,8 @@ _NAT64 = IPv6Network("64:ff9b::/96")
 _HIDING = (IPv6Network("::/96"), IPv6Network("64:ff9b:1::/48"))
 """Addresses that may stand for internal ones of IPv4, and that Python takes for public ones."""
 _HEADER_BYTES = 65_536
+_STRAY_PERCENT = re.compile("%(?![0-9A-Fa-f]{2})")
+_KEPT_IN_URLS = "%/?:@!$&'()*+,;="
 
 
 def is_allowed(address: str, networks: Networks = ()) -> bool:
@@ -71,6 +75,26 @@ def _meant(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
     if address in _NAT64:
         return IPv4Address(int(address) & 0xFFFFFFFF)
     return address.ipv4_mapped or address.sixtofour or address
+
+
+def exact_url(url: str) -> URL:
+    """The URL to give to aiohttp, which would otherwise rewrite the escapes that a signature covers.
+
+    Only what a request cannot contain is escaped. Raises `ValueError` for an invalid URL.
+
+    >>> str(exact_url("https://bücher.example/a%40b/ü 100%?type=text%2fxml&to=%7E#top"))
+    'https://xn--bcher-kva.example/a%40b/%C3%BC%20100%25?type=text%2fxml&to=%7E'
+    >>> str(exact_url("https://example.org/feeds/../news"))
+    'https://example.org/news'
+    """
+    normal, parts = URL(url), urlsplit(url)
+    path, query = (
+        quote(_STRAY_PERCENT.sub("%25", text), _KEPT_IN_URLS, errors="surrogateescape")
+        for text in (parts.path, parts.query)
+    )
+    if not {".", ".."}.isdisjoint(path.split("/")):
+        path = normal.raw_path
+    return URL.build(scheme=normal.scheme, authority=normal.raw_authority, path=path, query_string=query, encoded=True)
 
 
 def client(networks: Networks = ()) -> aiohttp.ClientSession:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 
-__all__ = ["Backoff", "retry_after"]
+__all__ = ["Backoff", "http_date", "retry_after"]
 
 _MOST_DOUBLINGS = 20
 
@@ -40,6 +40,15 @@ class Backoff:
         return float(asked.total_seconds() if asked else delay) * random.uniform(*self.jitter)  # noqa: S311  no secret
 
 
+def http_date(value: str) -> datetime | None:
+    """The date in a header; None for any other value."""
+    try:
+        moment = parsedate_to_datetime(value)
+    except ValueError, OverflowError, TypeError:
+        return None
+    return moment.replace(tzinfo=moment.tzinfo or UTC)  # the asctime format names no zone
+
+
 def retry_after(value: str | None, now: datetime) -> timedelta | None:
     """What the header `Retry-After` asks for: seconds or a date, at most a day. None for any other value.
 
@@ -53,9 +62,10 @@ def retry_after(value: str | None, now: datetime) -> timedelta | None:
     try:
         if value.strip().replace(".", "", 1).isdecimal():  # Discord gives fractions
             wait = timedelta(seconds=float(value))
+        elif (moment := http_date(value)) is not None:
+            wait = moment - now
         else:
-            moment = parsedate_to_datetime(value)
-            wait = moment.replace(tzinfo=moment.tzinfo or UTC) - now  # the asctime format names no zone
+            return None
     except ValueError, OverflowError, TypeError:
         return None
     return min(max(wait, timedelta()), timedelta(days=1))

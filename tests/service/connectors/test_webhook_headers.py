@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from urllib.parse import urlsplit
 
 import pytest
 from aiohttp import web
@@ -64,3 +65,24 @@ def test_headers_are_sent_kept_and_never_shown(service):
             assert "authorization" not in other.requests[0][0]
 
     asyncio.run(run())
+
+
+def test_a_signed_url_is_sent_as_it_is(service):
+    signed = "/a%40b?sp=%2Ftriggers%2Fmanual%2Frun&sig=a%2Bb%7E"
+    targets = []
+
+    async def records(request, _message):
+        targets.append(request.raw_path)
+        return web.Response()
+
+    async def run():
+        async with receiving() as receiver, listening(service) as client:
+            receiver.behave = records
+            async with client.put("/v1/endpoints/hook", json={"url": receiver.url + signed}) as response:
+                assert response.ok
+            async with client.post("/v1/endpoints/hook/test") as response:
+                assert response.ok
+            return receiver.url
+
+    path = urlsplit(asyncio.run(run())).path
+    assert targets == [path + signed]

@@ -22,6 +22,7 @@ from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.service import outgoing
 from sardonyx.service.resolver import Resolver
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.sources.validators import Validators
 from sardonyx.system.tls import ClientCertificate
 
 __all__ = ["ACCEPT_XML", "FeedPool", "FetchError", "Fetcher", "Response", "origin", "own_network"]
@@ -55,7 +56,7 @@ class FetchError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A response with the status 200, or the range that was asked for."""
+    """A response with the status 200 or 203, or the range that was asked for."""
 
     url: str
     """After redirects, without credentials."""
@@ -159,16 +160,22 @@ class Fetcher:
         self._cookies = aiohttp.CookieJar()
 
     async def get(
-        self, url: str, headers: Mapping[str, str], check: Callable[[str], object] = lambda _: None
+        self,
+        url: str,
+        headers: Mapping[str, str],
+        check: Callable[[str], object] = lambda _: None,
+        validators: Validators | None = None,
     ) -> Response | None:
         """None if it is not modified. Raises `FetchError`, as `check` does to refuse the target of a redirect.
 
         Redirects are followed here, not by aiohttp, which would pass the source's headers on to other origins.
+        Only a request for the URL of the `validators` is conditional.
         """
         name = split_credentials(url)[0]
         try:
             for _ in range(_MAX_REDIRECTS + 1):
-                outcome = await self._request(url, headers)
+                conditions = {} if validators is None else validators.conditions(split_credentials(url)[0])
+                outcome = await self._request(url, {**headers, **conditions})
                 if not isinstance(outcome, str):
                     return outcome
                 check(url := urljoin(url, outcome))
@@ -191,16 +198,17 @@ class Fetcher:
         # With a proxy, the only peer is the one that the settings name.
         networks = self._networks if proxy is None else _ANYWHERE
         connector = self._pool.connector(networks, self._ca_file, self._certificate if host == self._origin else None)
+        sent_url = outgoing.exact_url(url)
         async with (
             self._pool.slot(host, self._tenant),
             outgoing.session(connector, connector_owner=False, cookie_jar=self._cookies) as session,
-            session.get(url, headers=headers, proxy=proxy, timeout=_TIMEOUT, allow_redirects=False) as response,
+            session.get(sent_url, headers=headers, proxy=proxy, timeout=_TIMEOUT, allow_redirects=False) as response,
         ):
             if response.status in (301, 302, 303, 307, 308) and "Location" in response.headers:
                 return response.headers["Location"]
             if response.status == 304:
                 return None
-            if response.status != 200 and not (response.status == 206 and "Range" in headers):
+            if response.status not in (200, 203) and not (response.status == 206 and "Range" in headers):
                 reason = f"{url} returned {response.status} {response.reason or ''}".rstrip()
                 raise FetchError(reason, response.headers.get("Retry-After"), response.status)
             payload, limit = bytearray(), self._pool.settings.broker.limits.document_bytes

@@ -15,6 +15,7 @@ from sardonyx.inputs.extraction import Link
 from sardonyx.inputs.feeds.links import public_url
 from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.sources import SourceSettings
+from sardonyx.service.outgoing import exact_url
 from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.fetching import ACCEPT_XML, FeedPool, Fetcher, FetchError, origin
 from sardonyx.system.backoff import Backoff, retry_after
@@ -92,9 +93,11 @@ def _is_below(url: str, prefix: str) -> bool:
     >>> urls = ["a.example/data/1", "a.example/database", "a.example/data/..%2Fx", "a.example.org/data/1"]
     >>> [_is_below(f"https://{url}", "https://a.example/data") for url in urls]
     [True, False, False, False]
+    >>> _is_below("https://a.example/private/%2E%2E/data/1", "https://a.example/data")
+    False
     """
     with suppress(ValueError):
-        given, folder = URL(url), URL(prefix).path.rstrip("/")
+        given, folder = exact_url(url), URL(prefix).path.rstrip("/")
         steps = unquote(given.path).replace("\\", "/").split("/")
         is_plain = "@" not in given.raw_authority and not any(step.partition(";")[0] == ".." for step in steps)
         return is_plain and origin(url) == origin(prefix) and f"{given.path}/".startswith(f"{folder}/")

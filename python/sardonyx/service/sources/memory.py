@@ -42,6 +42,8 @@ class Memory:
         self._unsaved: set[str] = set()
         self.etag: str | None = row.etag
         self.last_modified: str | None = row.last_modified
+        self.redirected_to: str | None = None
+        """The URL of these two validators, unless it is the source's own. They are then not stored."""
         self._stores_validators = True
         self.failures: int = row.failures
         self.due_at: datetime | None = row.due_at
@@ -116,9 +118,10 @@ class Memory:
         if is_quiet and self._written_at is not None and now - self._written_at < _QUIET:
             self.quiet_poll = (now, self.due_at)
             return
+        stores_validators = self._stores_validators and self.redirected_to is None
         values: dict[str, Any] = {
-            "etag": self.etag if self._stores_validators else None,
-            "last_modified": self.last_modified if self._stores_validators else None,
+            "etag": self.etag if stores_validators else None,
+            "last_modified": self.last_modified if stores_validators else None,
             "checked_at": now,
             "due_at": self.due_at,
             "failures": self.failures,

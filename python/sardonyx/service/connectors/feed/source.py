@@ -36,6 +36,7 @@ from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
 from sardonyx.service.sources.record_notices import note_records, report_reformatted, watch
+from sardonyx.service.sources.validators import Validators
 from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.system.backoff import Backoff, retry_after
 
@@ -155,10 +156,11 @@ class FeedSource(Source):
     async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Poll once. The last batches have the marks of what is published, and what went wrong with the rest."""
         self.delay_seconds, memory = 0, self._memory
-        conditions = {"If-None-Match": memory.etag, "If-Modified-Since": memory.last_modified}
+        url = split_credentials(self._url)[0]
+        validators = Validators(memory.redirected_to or url, memory.etag, memory.last_modified)
+        asked_at = self._clock.now()
         try:
-            url = split_credentials(self._url)[0]
-            response = await self._fetcher.get(url, {name: value for name, value in conditions.items() if value})
+            response = await self._fetcher.get(url, {}, validators=validators)
             if response is None:
                 self._losses.note_overlap()
                 return
@@ -175,10 +177,10 @@ class FeedSource(Source):
             async for batch in steps:
                 yield batch
         # A conditional request would hide the entries that failed.
-        validators = (response.headers.get(name, "") for name in ("ETag", "Last-Modified"))
-        memory.etag, memory.last_modified = (
-            each if each and each.isprintable() and not errors else None for each in validators
-        )
+        validators = Validators.of(response.url, {} if errors else response.headers, asked_at)
+        memory.etag = validators.etag
+        memory.last_modified = validators.last_modified
+        memory.redirected_to = None if response.url == url else response.url
         if errors:
             more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
             yield MessageBatch(problem=self._mask_error(errors[0]) + more)

@@ -138,7 +138,7 @@ class WebhookTransport(Transport):
         try:
             # A redirect could lead anywhere, and change what is sent.
             async with self._client.post(
-                row.url, data=body, headers=headers, allow_redirects=False, timeout=self._timeout
+                outgoing.exact_url(row.url), data=body, headers=headers, allow_redirects=False, timeout=self._timeout
             ) as response:
                 start = "" if response.content.at_eof() else await _start(response)
                 if 300 <= response.status < 400:
