@@ -86,7 +86,7 @@ def test_an_outage_names_the_topic_and_the_remedy(tmp_path: Path, monkeypatch: p
         raise clients.KafkaException(clients.KafkaError(clients.KafkaError._TIMED_OUT))
 
     monkeypatch.setattr(clients, "producer", lambda *_: object())
-    monkeypatch.setattr(clients, "consumer", lambda *_: object())
+    monkeypatch.setattr(clients, "consumer", lambda *_: Mock(consume=lambda *_: []))
     monkeypatch.setattr(clients, "committed", time_out)
     with pytest.raises(clients.KafkaException, match=r"topic alarms .* same checkpoint") as raised:
         KafkaWriter(tmp_path, "alarms", {}).write(Rows(), 0)
@@ -249,3 +249,39 @@ def test_an_abort_is_resumed_only_after_a_timeout(code, calls):
     with pytest.raises(ZeroDivisionError), clients.transaction(producer):
         raise ZeroDivisionError
     assert producer.abort_transaction.call_count == calls
+
+
+def test_keys_go_to_the_partitions_of_javas_producer(admin, tmp_path):
+    # Kafka's `Utils.murmur2` of each key, without its sign bit, modulo 6.
+    expected = {b"21": 0, b"foobar": 0, b"a-little-bit-long-string": 2, b"a-little-bit-longer-string": 5, b"abc": 3}
+    admin.create(topic := f"writer-{uuid.uuid4().hex}", partitions=6)
+    KafkaWriter(tmp_path, topic, admin.cluster).write([(key, b"") for key in expected], 0)
+    committed_rows(admin, topic, len(expected))
+    assert {record.key(): record.partition() for record in admin.read(topic)} == expected
+
+
+def test_an_empty_first_batch_needs_no_topic(admin, tmp_path):
+    topic = f"writer-{uuid.uuid4().hex}"
+    writer = KafkaWriter(tmp_path, topic, admin.cluster)
+    writer.write([], 0)
+    admin.create(topic)
+    writer.write([(b"key", b"value")], 1)
+    assert committed_rows(admin, topic, 1) == [(b"key", b"value")]
+
+
+def test_each_missing_right_is_named(admin, tmp_path):
+    topic = new_topic(admin)
+    user = admin.new_user()
+    name = f"sardonyx-{checkpoint_id(tmp_path)}"
+    missing = [
+        (f"Write on the transactional id {name}", "TRANSACTIONAL_ID", "sardonyx-", "WRITE"),
+        (f"Read on the group {name}", "GROUP", "sardonyx-", "READ"),
+        (f"Write and Read on the topic {topic}", "TOPIC", topic, "WRITE"),
+        (f"Write and Read on the topic {topic}", "TOPIC", topic, "READ"),
+    ]
+    for right, kind, prefix, operation in missing:
+        with pytest.raises(clients.KafkaException, match=f"KafkaWriter needs {right}"):
+            KafkaWriter(tmp_path, topic, user).write([(b"key", b"value")], 0)
+        admin.grant([AclBinding(kind, prefix, "PREFIXED", f"User:{user['sasl.username']}", "*", operation, "ALLOW")])
+    KafkaWriter(tmp_path, topic, user).write([(b"key", b"value")], 0)
+    assert committed_rows(admin, topic, 1) == [(b"key", b"value")]

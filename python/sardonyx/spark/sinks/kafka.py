@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from pyspark.sql import DataFrame
@@ -47,6 +48,8 @@ class KafkaWriter:
     ) -> None:
         """`checkpoint` is the stream's, a path or URI; `settings` are those of librdkafka.
 
+        A key goes to the partition that Java's producer and Spark's sink choose, unless you set `partitioner`.
+
         A row is too large if it exceeds `message.max.bytes` in `settings` before compression, or the topic's
         `max.message.bytes` after it. Such a row fails its batch, unless there is a `dead_letter_topic`: then a dead
         letter goes to that topic instead, in the same transaction. Several writers may share that topic.
@@ -58,14 +61,15 @@ class KafkaWriter:
 
         self._topic = topic
         self._dead_letter_topic = dead_letter_topic
-        self._settings = {"allow.auto.create.topics": True, **settings}
+        self._settings = {"allow.auto.create.topics": True, "partitioner": "murmur2_random", **settings}
         self._name = f"sardonyx-{checkpoint_id(open_folder(checkpoint, 'the checkpoint of KafkaWriter'))}"
         self._last_sent: tuple[int, int] | None = None
         """The id of the last batch that this writer has sent, and the sum of the hashes of its keys."""
         self._group_settings = dict(settings)
         self._group: clients.Consumer | None = clients.consumer(settings, self._name)
         # What a former process left open is undone.
-        clients.producer(self._settings, self._name)
+        with self._naming_rights():
+            clients.producer(self._settings, self._name)
         self._record_batch_bytes = int(settings.get("batch.size", _RECORD_BATCH_BYTES))
         """The producer's `batch.size`, which is lowered when the broker refuses record batches."""
 
@@ -82,6 +86,10 @@ class KafkaWriter:
         Raises `SettingsError` if this writer has just written the same batch with other keys.
         Logs a warning when it skips a batch: that is right after a crash, but not if Spark has lost its checkpoint.
         """
+        with self._naming_rights():
+            self._write(rows, batch_id)
+
+    def _write(self, rows: DataFrame, batch_id: int) -> None:
         from sardonyx.kafka import clients
         from sardonyx.spark.sinks.kafka_batch import OutgoingBatch
 
@@ -91,6 +99,8 @@ class KafkaWriter:
             self._log_skipped(batch_id, written)
             return
         with fetched(rows) as spool:
+            if written < 0 and next(iter(spool), None) is None:
+                return  # the id cannot be committed before the first row has created the topic
             key_hashes = _key_hashes(spool)
             batch = OutgoingBatch(spool, batch_id, self._topic, self._dead_letter_topic, self._record_batch_bytes)
             while not self._send(producer, batch):
@@ -105,6 +115,28 @@ class KafkaWriter:
             clients.check_replicas(producer, self._topic)
         self._last_sent = batch_id, key_hashes
         self._record_batch_bytes = batch.record_batch_bytes
+
+    @contextmanager
+    def _naming_rights(self) -> Iterator[None]:
+        """Add the ACL that is needed to an error of authorisation."""
+        from sardonyx.kafka.clients import KafkaError, KafkaException
+
+        try:
+            yield
+        except KafkaException as failure:
+            error = failure.args[0]
+            on_topics = f"Write and Read on the topic {self._topic}, whose offset holds the id of the last batch"
+            if self._dead_letter_topic is not None:
+                on_topics += f", and Write on the topic {self._dead_letter_topic}"
+            rights = {
+                KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED: f"Write on the transactional id {self._name}",
+                KafkaError.GROUP_AUTHORIZATION_FAILED: f"Read on the group {self._name}",
+                KafkaError.TOPIC_AUTHORIZATION_FAILED: on_topics,
+            }
+            if error.code() not in rights:
+                raise
+            text = f"{error.str()}. KafkaWriter needs {rights[error.code()]}"
+            raise KafkaException(KafkaError(error.code(), text, fatal=error.fatal())) from failure
 
     def _new_producer(self, record_batch_bytes: int) -> Producer:
         from sardonyx.kafka import clients
@@ -133,7 +165,9 @@ class KafkaWriter:
         try:
             return clients.committed(self._group, self._topic, [0])[0].offset
         except clients.KafkaException as failure:
-            error = failure.args[0]
+            # A consumer that is denied its group times out, and has the cause in its queue.
+            queued = (message.error() for message in self._group.consume(100, 0))
+            error = next((each for each in queued if each and each.code() in clients.DENIED), failure.args[0])
             text = (
                 f"{error.str()}. KafkaWriter cannot find out which batches the topic {self._topic} has. Nothing is "
                 "lost: when Kafka is accessible, start the stream again with the same checkpoint"
