@@ -17,6 +17,7 @@ __all__ = [
     "declared_encoding",
     "without_declaration",
     "without_encodings",
+    "without_former_encoding",
 ]
 
 _START = r"<\?xml\s"
@@ -80,6 +81,13 @@ def _blank(declaration: re.Match[bytes]) -> bytes:
     return text if declared is None else text[: declared.start].ljust(declared.end) + text[declared.end :]
 
 
+def without_former_encoding(text: str) -> str:
+    """A document that can be written as UTF-8, whichever encoding it has declared."""
+    if (declared := declared_encoding(text)) and declared.label.lower() != "utf-8":
+        return text[: declared.start] + text[declared.end :]
+    return text
+
+
 def as_bytes(payload: bytes | str | None) -> bytes:
     """A payload as it is stored and sent.
 
@@ -87,10 +95,7 @@ def as_bytes(payload: bytes | str | None) -> bytes:
     b"<?xml version='1.0'?><a/>"
     """
     if isinstance(payload, str):
-        # Text may say how it was encoded once; its bytes are UTF-8 now.
-        if (declared := declared_encoding(payload)) and declared.label.lower() != "utf-8":
-            payload = payload[: declared.start] + payload[declared.end :]
-        return payload.encode("utf-8", "surrogatepass")
+        return without_former_encoding(payload).encode("utf-8", "surrogatepass")
     return payload or b""
 
 

@@ -257,6 +257,16 @@ def test_names_and_times_that_are_unusual(client: TestClient) -> None:
     assert all("\0" not in each.get("payload", "") for each in client.get("/v1/notifications").json())
 
 
+@pytest.mark.parametrize("encoding", ["ISO-8859-1", "UTF-16", "UTF-16BE"])
+def test_a_notification_has_its_document_as_text_in_any_encoding(client: TestClient, encoding: str) -> None:
+    client.put("/v1/subscriptions/a", json={"query": "/a"})
+    sent = f"<?xml version='1.0' encoding='{encoding}'?><a>Müller</a>".encode(encoding)
+    client.put("/v1/streams/s/documents/1", content=sent)
+    (notification,) = client.get("/v1/notifications").json()
+    assert notification["payload"] == "<?xml version='1.0'?><a>Müller</a>"
+    assert client.get(f"/v1/documents/{notification['document']}").content == sent
+
+
 def test_places_in_the_log(client: TestClient, service: Service) -> None:
     """A gap is told, and so is a number that is not there yet; the zone of a time counts."""
     client.put("/v1/subscriptions/a", json={"query": "/a"})

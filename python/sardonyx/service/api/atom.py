@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 from xml.etree.ElementTree import Element, SubElement, tostring
 
+from sardonyx.inputs.encoding import as_text
 from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import summary
@@ -75,7 +76,7 @@ def entries(account: Account, notifications: Sequence[StoredNotification], base:
         entry = Element("entry")
         _add(entry, id=f"urn:sardonyx:{each.notification_id}", title=title, updated=each.notified_at.isoformat())
         SubElement(entry, "link", href=link)
-        derived = (each.payload or b"").decode(errors="replace")
+        derived = as_text(each.payload or b"")
         text = each.result or summary(facts) or derived or title
         _add(entry, summary="\n".join((*timed.lines(each.details), text)))
         written.append(_written(entry))

@@ -286,9 +286,7 @@ class StoryNotificationState(Model):
     document: Number | None = Field(description="The document's number; `/v1/documents/NUMBER` has its bytes.")
     notified_at: datetime = Field(description="When it was created.")
     result: str | None = Field(default=None, description="The result of a transformation or join, as XML.")
-    payload: str | None = Field(
-        default=None, description="The document, if it is in UTF-8 and has at most 20,000 bytes."
-    )
+    payload: str | None = Field(default=None, description="The document as text, if it has at most 20,000 bytes.")
 
 
 class NotificationState(StoryNotificationState):

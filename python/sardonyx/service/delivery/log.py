@@ -13,8 +13,9 @@ from typing import Any
 
 from pydantic_core import to_json
 
-from sardonyx._core import is_json
-from sardonyx.inputs.encoding import declared_encoding
+from sardonyx._core import decode, is_json
+from sardonyx.errors import EncodingError
+from sardonyx.inputs.encoding import without_former_encoding
 from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.delivery.timed import fields_of
@@ -74,7 +75,7 @@ class Entry:
 
 
 def as_fields(notification: StoredNotification) -> dict[str, Any]:
-    """A notification as people receive it; `payload` only if it is short and can stand in JSON."""
+    """A notification as people receive it, with its payload as text."""
     fields = {
         "number": notification.number,
         "notification_id": notification.notification_id,
@@ -88,18 +89,13 @@ def as_fields(notification: StoredNotification) -> dict[str, Any]:
         fields["result"] = notification.result
     if notification.details is not None:
         fields |= fields_of(notification.details)
-    payload = notification.payload
-    # Without a declaration, what has a NUL is UTF-16 or UTF-32.
-    if payload is not None and b"\0" not in payload and _declares_utf8(payload):
-        with suppress(UnicodeDecodeError):
-            fields["payload"] = payload.decode("utf-8-sig")
-            if is_json(payload):
+    if notification.payload is not None:
+        with suppress(EncodingError):  # SQL and `Store` can put any bytes into the store
+            # Receivers hand the text to their parsers as UTF-8, so it must not declare its former encoding.
+            fields["payload"] = without_former_encoding(decode(notification.payload))
+            if is_json(notification.payload):
                 fields["content_type"] = "application/json"
     return fields
-
-
-def _declares_utf8(payload: bytes) -> bool:
-    return (found := declared_encoding(payload)) is None or found.label.lower() in ("utf-8", "utf8", "us-ascii")
 
 
 def filter_of(scope: Scope, subscription_id: str | None) -> Filter:
