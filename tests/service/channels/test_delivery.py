@@ -257,7 +257,9 @@ def test_a_tenants_mail_starts_with_a_confirmation_and_ends_with_one_click(reque
 
             await tenant.ask("POST", "endpoints/ana/confirmation")
             assert await tenant.visit("POST", mailbox.link("confirm")) == 200
-            await soon(lambda: "second" in mailbox.subjects()[-1] + mailbox.mails[-1].text)
+            await service.publish(alert("third"))
+            await soon(lambda: not service.endpoint("@acme:ana").waiting)
+            assert mailbox.subjects()[2:] == ["Confirm your notifications", "third"]
 
     asyncio.run(run())
 

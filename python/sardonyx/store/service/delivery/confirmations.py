@@ -8,7 +8,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
+from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER, skip_unsubscribed
 
 _request, _endpoint = tables.confirmation.c, tables.endpoint.c
 
@@ -81,5 +81,6 @@ def answer(store: Store, endpoint_id: str, *, unsubscribe_token: str, confirmati
     requests = sa.delete(tables.confirmation).filter_by(mailbox=mailbox, unsubscribe_token=unsubscribe_token)
     with store.writing() as connection:
         _forget_failures(connection, unsubscribe_token)
+        skip_unsubscribed(connection, [endpoint_id])
         connection.execute(endpoint.values(confirmation=confirmation))
         connection.execute(requests)

@@ -30,7 +30,10 @@ _RAISE_READERS = """
 INSERT INTO sardonyx_deleted (reader, up_to) SELECT name, number FROM given WHERE true
 ON CONFLICT (reader) DO UPDATE SET up_to = excluded.up_to WHERE sardonyx_deleted.up_to < excluded.up_to
 """
-_UNDELIVERED = "SELECT name, number FROM given JOIN endpoint ON endpoint_id = name WHERE number > endpoint.cursor"
+_UNDELIVERED = """
+SELECT name, number FROM given JOIN endpoint ON endpoint_id = name
+WHERE number > endpoint.cursor AND coalesce(endpoint.confirmation, '') <> 'unsubscribed'
+"""
 # Another stream may have made a gap that reaches further.
 _RAISE_GAP = sa.text(
     "UPDATE endpoint SET gap_up_to = :number WHERE endpoint_id = :name AND coalesce(gap_up_to, 0) < :number"
@@ -48,7 +51,7 @@ class LastDeleted(NamedTuple):
 def note(connection: sa.Connection, deleted: Sequence[LastDeleted]) -> dict[str, int]:
     """Record one or more deletions for the store, each subscription and each tenant, in the deleting transaction.
 
-    Returns the endpoints that had not received some of the notifications, each with the number of the last one.
+    Returns the endpoints that were still owed some of the notifications, each with the number of the last one.
     """
     readers, endpoints, given = dict[str, int](), dict[str, int](), _GIVEN[connection.dialect.name]
     for name, endpoint, number in sorted(deleted, key=lambda row: row.number):

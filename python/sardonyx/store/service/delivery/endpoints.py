@@ -12,6 +12,8 @@ import sqlalchemy as sa
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
 from sardonyx.store.contents import select_among
+from sardonyx.store.notifications import flush
+from sardonyx.store.refusals import careful_mode
 from sardonyx.store.service.delivery.readers import READER
 
 _endpoint, _subscription, _document = tables.endpoint.c, tables.subscription.c, tables.document.c
@@ -29,6 +31,9 @@ _ALL = sa.select(
     tables.endpoint, _HAS_BACKLOG.label("has_backlog"), READER.label("reader"), _HAS_STOPS.label("has_stops")
 )
 _NAMED = _ALL.where(_endpoint.endpoint_id.in_(sa.bindparam("keys", expanding=True)))
+_UNSUBSCRIBED = sa.select(_endpoint.endpoint_id).where(
+    _endpoint.confirmation == "unsubscribed", _endpoint.endpoint_id.in_(sa.bindparam("keys", expanding=True))
+)
 _END = sa.select(sa.func.coalesce(sa.func.max(_log.number), 0))
 _INSERT = sa.insert(tables.endpoint)
 _UPDATE = sa.update(tables.endpoint).where(_endpoint.endpoint_id == sa.bindparam("name"))
@@ -79,8 +84,20 @@ def write(store: Store, new: Columns, changed: Columns) -> None:
         end = connection.scalar(_END) if new else 0
         for rows in _alike({"endpoint_id": name, "cursor": end, **values} for name, values in new.items()):
             connection.execute(_INSERT, rows)
+        skip_unsubscribed(connection, [name for name, values in changed.items() if "confirmation" in values])
         for rows in _alike({"name": name, **values} for name, values in changed.items()):
             connection.execute(_UPDATE, rows)
+
+
+def skip_unsubscribed(connection: sa.Connection, endpoint_ids: Iterable[str]) -> None:
+    """Move those of some endpoints that are unsubscribed to the end of the log, before they leave that state."""
+    if not (names := [row[0] for row in select_among(connection, _UNSUBSCRIBED, set(endpoint_ids))]):
+        return
+    with careful_mode():
+        flush(connection)  # or a queued notification would be logged behind the cursor
+    start = dict.fromkeys(("tried_up_to", "gap_up_to", "held_until", "digest_up_to"))
+    start["cursor"] = connection.scalar(_END)
+    connection.execute(_UPDATE, [{"name": name, **start} for name in names])
 
 
 def _alike(rows: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
