@@ -24,7 +24,7 @@ from sardonyx.store.pipelines import Options
 # or `Options`. If it names a file or may hold a secret, `SharedSettings` must treat it so.
 COPIED = {
     "": "result_copies_bytes",
-    "streams.x.": "keep_days clock events unwrap follow_references follow_without_result geocode_properties",
+    "streams.x.": "keep_days clock events unwrap follow_references geocode_properties",
     "lookups.x.": "query timeout_seconds tenants",
     "quotas.": """subscriptions endpoints feeds feed_interval_seconds joins keys event_streams requests_per_second
         cpu_seconds_per_minute cost_limit delay_seconds once_per_seconds join_window_seconds join_state_bytes

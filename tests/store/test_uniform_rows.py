@@ -75,9 +75,10 @@ def test_a_received_document_with_a_long_id_is_not_sent_back(store, migrate):
 
 @pytest.mark.parametrize("broker", [{}, {"limits": {"repair": True}}])
 def test_shared_settings_that_were_left_out_are_no_change(store, migrate, broker):
-    settings = PublishingSettings(broker=broker)
+    settings = PublishingSettings(broker=broker, streams={"alerts": {"profile": "cap"}})
     shared = SharedSettings.of(settings, None, "salt", {}, [])
     content = shared.to_json()
+    shared.values["streams"]["alerts"]["follow_without_result"] = False
     del shared.values["broker"]["joins"]["time_zone"]
     if not broker:
         del shared.values["broker"]["limits"]["repair"]

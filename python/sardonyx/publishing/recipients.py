@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
@@ -99,11 +99,11 @@ class Recipients:
             stated, referenced = references.stated_ids(document)
             parents = references.of(document) if referenced else []
             for earlier in parents:
-                ids = [*ids, *self._followers(self._notified(earlier).difference(ids), document, set(matched))]
+                ids = [*ids, *self._followers(self._notified(earlier).difference(ids), document)]
             if parents and (elsewhere := set(matched).difference(ids)) and self._may_transform(elsewhere):
-                # A transformation may have had no result for an update in between.
+                # Up to release 0.7.0, a transformation did not get an update for which it had no result.
                 former = set[str]().union(*map(self._notified, references.ancestors(parents)))
-                ids = [*ids, *self._followers(filter(self._is_transformation, elsewhere & former), document, elsewhere)]
+                ids = [*ids, *self._followers(self.transformations(elsewhere & former), document)]
             if ids:
                 self._unwritten[document.stream, document.document_id] = ids
                 self._selected[document.stream, document.document_id] = stated
@@ -116,6 +116,10 @@ class Recipients:
     def _notified(self, found: Found) -> set[str]:
         unwritten = self._unwritten.get((found.document.stream, found.document.document_id), ())
         return {*DocumentOutcomes(self._references.lookup.source).recipients(found.number), *unwritten}
+
+    def transformations(self, names: Collection[str]) -> list[str]:
+        """The transformations among some subscriptions."""
+        return list(filter(self._is_transformation, names)) if self._may_transform(names) else []
 
     def _may_transform(self, names: Iterable[str]) -> bool:
         """False if none of some subscriptions is a transformation. A broker tells that without finding each."""
@@ -210,8 +214,8 @@ class Recipients:
             found = pending.pop()
             for number, document in (each for each in references.successors(found) if each.number <= up_to):
                 others = notified(found.number) - notified(number)
-                results = self._results(others, document)
-                if new := self._followers(others, document, results):
+                if new := self._followers(others, document):
+                    results = self._results(new, document)
                     notified(number).update(new)
                     documents[number] = incoming(document, references.streams.profile(document.stream))
                     own = rows.setdefault(number, [])
@@ -227,24 +231,10 @@ class Recipients:
             return {}
         broker = QuietBroker(self._references.streams.settings.broker)
         broker.register_many(transformations, stored=True)
-        return broker.match_batch([document]).results()[0]
+        return {each.subscription_id: "" for each in transformations} | broker.match_batch([document]).results()[0]
 
-    def _followers(self, names: Iterable[str], document: Document, matched: Container[str]) -> list[str]:
-        followers: list[str] = []
-        left_out: list[str] = []
-        for name in sorted(names):
-            subscription = self._find(name)
-            if _can_follow(self._references, subscription, document, matched.__contains__):
-                followers.append(name)
-            elif subscription is not None and subscription.language == "xquery":
-                left_out.append(name)
-        if left_out:
-            remark = (
-                "it updates or cancels a message, and does not reach the transformations that got that message but "
-                f"have no result for this one: {len(left_out):,}, such as {left_out[0]!r}"
-            )
-            self._references.streams.warn(document, "results", remark, "set `follow_without_result` to send it to them")
-        return followers
+    def _followers(self, names: Iterable[str], document: Document) -> list[str]:
+        return [name for name in sorted(names) if _can_follow(self._find(name), document)]
 
 
 def _referenced(
@@ -260,16 +250,9 @@ def _referenced(
     ]
 
 
-def _can_follow(
-    references: References, subscription: Subscription | None, document: Document, has_result: Callable[[str], bool]
-) -> bool:
-    if subscription is None or subscription.language == "xscl" or subscription.stream not in (None, document.stream):
-        return False
-    # The receivers of a transformation rely on `result`.
+def _can_follow(subscription: Subscription | None, document: Document) -> bool:
     return (
-        subscription.language != "xquery"
-        or references.streams.settings.stream(document.stream).follow_without_result
-        or has_result(subscription.subscription_id)
+        subscription is not None and subscription.language != "xscl" and subscription.stream in (None, document.stream)
     )
 
 
@@ -316,7 +299,7 @@ class DraftRecipient:
         """A referenced document that it receives, if there is one."""
         name, recipients = self._draft.subscription_id, DocumentOutcomes(self._references.lookup.source).recipients
         parents = self._referenced(Found(number, document))
-        # A transformation may have had no result for an update in between.
+        # Up to release 0.7.0, a transformation did not get an update for which it had no result.
         for each in chain(parents, self._references.ancestors(parents) if self._draft.language == "xquery" else ()):
             if name in recipients(each.number) if self._by_log else self._would_receive(each):
                 return each
@@ -329,7 +312,7 @@ class DraftRecipient:
             return []
         document = incoming(document, references.streams.profile(document.stream))
         named = [*references.of(document, number), *references.late(document, number)]
-        return named if named and _can_follow(references, self._draft, document, lambda _: self._matches(found)) else []
+        return named if named and _can_follow(self._draft, document) else []
 
     def _would_receive(self, start: Found) -> bool:
         # Not recursive, since chains can be long.

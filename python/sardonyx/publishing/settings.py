@@ -47,9 +47,6 @@ class StreamRules(Settings, frozen=True):
     follow_references: bool = Field(
         default=True, description="Whether updates and cancellations reach the recipients of their public alert."
     )
-    follow_without_result: bool = Field(
-        default=False, description="Whether they also reach a transformation whose result for them is empty."
-    )
     geocodes: Path | None = Field(default=None, description="A GeoJSON file with the areas that geocodes stand for.")
     geocode_properties: Mapping[str, str] = Field(
         default_factory=dict, description="For a code system, the property that holds its codes, if the names differ."

@@ -62,6 +62,7 @@ class _Delayed(NamedTuple):
     until_version: int
     endpoint: str | None
     delay_seconds: float
+    language: str
     area: str | None
     """None for a current subscription if the pass has a `select`, since that knows the current areas."""
 
@@ -393,7 +394,9 @@ class _Round:
             return given, matched
         chosen = self._select(given, list(matched))
         for name in set(chosen).difference(matched):
-            matched.update((name, (each, None)) for each in self._by_id.get(name, ()) if _was_in_force(each, document))
+            for each in self._by_id.get(name, ()):
+                if _was_in_force(each, document):
+                    matched[name] = (each, "" if each.language == "xquery" else None)
         return given, {name: matched[name] for name in chosen if name in matched}
 
     def _rows(

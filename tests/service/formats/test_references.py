@@ -33,28 +33,33 @@ def test_a_chain_is_followed(driver: Driver, way: str, delayed: bool) -> None:
         step = 1 if way == "together" else -1
         assert [each.document_id for each in driver.post(*CHAIN[::step])] == ["a", "b", "c"][::step]
     assert (driver.received("here"), driver.received("there")) == (["a", "b", "c"], [])
-    assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>")]
+    assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>"), ("c", "")]
 
 
-@pytest.mark.parametrize("is_allowed", [False, True])
-def test_a_transformation_follows_without_a_result_only_on_request(driver: Driver, is_allowed: bool, caplog) -> None:
-    driver.restart(follow_without_result=is_allowed)
+def test_a_transformation_follows_with_an_empty_result(driver: Driver, caplog) -> None:
     driver.subscribe("made", MADE, language="xquery")
     driver.post(alert("a", NEAR), cancel("c", "a"))
-    assert driver.log("made")[1:] == ([("c", None)] if is_allowed else [])
-    assert driver.service.explain("made", 2).matched == is_allowed
-    assert ("such as 'made'; set `follow_without_result`" in caplog.text) != is_allowed
+    assert driver.log("made") == [("a", "<s>Severe</s>"), ("c", "")]
+    assert driver.service.explain("made", 2).matched
+    assert "'made'" not in caplog.text
 
 
 @pytest.mark.parametrize("delayed", [False, True])
-def test_a_transformation_that_skipped_an_update_gets_the_cancellation(driver, delayed):
+@pytest.mark.parametrize("is_skipped", [False, True])
+def test_a_transformation_gets_the_cancellation_after_an_update_without_a_result(driver, delayed, is_skipped):
+    """A store of release 0.7.0 has no notification of such an update."""
     query = "for $a in /cap:alert[.//cap:severity = 'Severe' or cap:msgType = 'Cancel'] return $a/cap:msgType"
     driver.subscribe("made", query, HERE, delayed=delayed, language="xquery")
     driver.subscribe("elsewhere", query, '{"type": "Point", "coordinates": [-70, -30]}', language="xquery")
-    for payload in CHAIN:
+    for payload in CHAIN[:2]:
         driver.post(payload)
-    assert (driver.received("made"), driver.received("elsewhere")) == (["a", "c"], [])
-    assert [driver.service.explain("made", number).matched for number in (1, 2, 3)] == [True, False, True]
+    assert driver.received("made") == ["a", "b"]
+    if is_skipped:
+        with driver.service.store.writing() as connection:
+            connection.exec_driver_sql("DELETE FROM notification WHERE document_id = 'b'")
+    driver.post(CHAIN[2])
+    assert (driver.received("made"), driver.received("elsewhere")) == (["a", "c"] if is_skipped else list("abc"), [])
+    assert [driver.service.explain("made", number).matched for number in (1, 2, 3)] == [True, True, True]
 
 
 def test_the_log_names_a_message_with_more_references_than_are_followed(driver, caplog):
@@ -71,7 +76,7 @@ def test_messages_that_overtake_their_alert(driver: Driver, order: str) -> None:
     for name in order * 2:
         driver.post(CHAIN["abc".index(name)])
     assert driver.received("here") == driver.received("later") == ["a", "b", "c"]
-    assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>")]
+    assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>"), ("c", "")]
     assert driver.received("all") == list(order)
 
 

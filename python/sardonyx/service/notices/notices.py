@@ -59,7 +59,7 @@ _LAST_SKIPPED = (
     "You get no further message about unreadable documents today. The alert's owner can find them in the console."
 )
 
-_STREAM_TOPICS = ("area", "bypassed", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
+_STREAM_TOPICS = ("area", "bypassed", "references", "skipped", "unrecognised", "unwrapped", "whole")
 """The topics of `Streams.warn` that have no dead letter, and concern no single subscription."""
 
 _JOIN_WARNINGS = {

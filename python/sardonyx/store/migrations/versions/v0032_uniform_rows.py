@@ -59,7 +59,7 @@ def _hash_long_items(connection: sa.Connection) -> None:
 
 
 def _complete_shared_settings(connection: sa.Connection) -> None:
-    """Up to release 0.7.0, two settings were left out while they had their defaults.
+    """Up to release 0.7.0, two settings were left out while they had their defaults, and streams had one more.
 
     Each goes where the service writes it, because the service takes any other text for a change of its settings.
     """
@@ -72,4 +72,6 @@ def _complete_shared_settings(connection: sa.Connection) -> None:
             limits.insert(list(broker["limits"]).index("query_bytes"), ("repair", False))
             broker["limits"] = dict(limits)
         broker["joins"].setdefault("time_zone", None)
+        for stream in shared["values"]["streams"].values():
+            stream.pop("follow_without_result", None)
         connection.execute(sa.update(settings).values(content=json.dumps(shared)))
