@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 import sqlalchemy as sa
 
@@ -11,12 +12,15 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.parsed import parsed
 from sardonyx.store import Store, notifications, tables
 from sardonyx.store.db.components import STORE
+from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.notifications import Backlog, FanOut
 from tests.support.databases import sql
 from tests.support.servers import postgresql
 from tests.support.servers.pgbouncer import pooled
 
 NAMES = ["plain", "12", "null", 'a"b\\c', "tab\tand\nline", "{a,b}", "é😀", "\\.", *(f"s{n}" for n in range(70))]
+TEXTS = pa.large_list(pa.large_string())
+COLUMNS = pa.schema({"document_id": pa.large_string(), "subscription_ids": TEXTS, "results": TEXTS})
 LOG = "SELECT document, document_id, subscription_id, result, notification_id, details, endpoint FROM notification"
 
 
@@ -46,6 +50,32 @@ def test_rows_and_fan_outs_keep_their_values_order_and_endpoints(place: str | Pa
     expected = [(*row, None)[:6] for row in (*rows, *fan_outs[0].rows(), *fan_outs[1].rows())]
     endpoints = {name: f"to {name}" for name in NAMES if name[0] != "s"}
     assert sql(place, f"{LOG} ORDER BY number") == [(*row, endpoints.get(row[2])) for row in expected]
+
+
+def test_no_way_of_writing_logs_a_subscription_that_was_removed_after_matching(place: str | Path, monkeypatch) -> None:
+    with Store(place) as store:
+        prepare(store, place)
+        store.unregister(["plain", "s1", "s2"])
+        store.register_many([("s2", "/a")])
+        expected = []
+        for names in (["plain"], ["s2"], ["s1", "never stored", "12", "plain"], NAMES):
+            rows = [(1, "1", name, "<r/>", None) for name in names]
+            matches = pa.record_batch(
+                {"document_id": ["1"], "subscription_ids": [names], "results": [[None] * len(names)]}, COLUMNS
+            )
+            append(store, rows, [])
+            append(store, [], [FanOut(1, "1", names)])
+            with store.writing(publishes=True) as connection:
+                notifications.append_columns(connection, Backlog.read(connection), FanOutColumns(matches).numbered([1]))
+            with monkeypatch.context() as patch:
+                patch.setattr(notifications, "MANY", 1)
+                append(store, [], [FanOut(1, "1", names)])
+            while notifications.flush_next(store):
+                pass
+            expected += [name for name in names if name not in ("plain", "s1")] * 4
+    endpoints = {name: f"to {name}" for name in NAMES if name[0] != "s"}
+    logged = sql(place, "SELECT subscription_id, endpoint FROM notification ORDER BY number")
+    assert logged == [(name, endpoints.get(name)) for name in expected]
 
 
 def test_a_row_without_its_document_fails_the_transaction(place: str | Path) -> None:

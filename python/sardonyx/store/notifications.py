@@ -6,6 +6,9 @@ Two kinds of notification are committed before they are in the log, and nothing 
   after. Later notifications queue behind these or, if a batch cannot express them, write them first.
 - Those of a delayed subscription are held until they are due, or until the subscription gets a later one.
 
+A subscription may be removed between matching and writing. Its notification is then left out, since its endpoint is no
+longer known. The statement that looks up the endpoint also decides that, so no lock is needed.
+
 The log is ordered by its own numbers, since ordering it by transaction id would make readers wait for every transaction
 on the server. One row for each document would still need an index by subscription.
 """
@@ -46,6 +49,9 @@ type Row = (
 """A notification to write, with the values of `COLUMNS`, and perhaps its `details`."""
 
 COLUMNS = ("document", "document_id", "subscription_id", "result", "notification_id")
+# `unregistered` has no index by id, so it is read only for an id that the store lacks, as one of a user's broker.
+_IS_NOT_REMOVED = """CASE WHEN (SELECT 1 FROM subscription AS s WHERE s.subscription_id = {0}) IS NOT NULL THEN true
+    ELSE {0} NOT IN (SELECT subscription_id FROM unregistered) END"""
 # All notifications of a transaction in one statement: after each one, other threads may take the interpreter.
 _INSERT_NOTIFICATIONS = {
     "sqlite": """
@@ -56,27 +62,28 @@ SELECT
         SELECT s.endpoint FROM subscription AS s INDEXED BY subscription_delivered
         WHERE s.subscription_id = json_extract(value, '$[2]') AND s.endpoint IS NOT NULL
     ){}
-FROM json_each(?)
-""",
+FROM json_each(?) WHERE """
+    + _IS_NOT_REMOVED.format("json_extract(value, '$[2]')"),
     "postgresql": """
 INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint{})
 SELECT (value ->> 0)::bigint, value ->> 1, value ->> 2, value ->> 3, value ->> 4, (
     SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = value ->> 2 AND s.endpoint IS NOT NULL
 ){}
-FROM json_array_elements(%s::json) WITH ORDINALITY AS given (value, place) ORDER BY place
-""",
+FROM json_array_elements(%s::json) WITH ORDINALITY AS given (value, place) WHERE """
+    + _IS_NOT_REMOVED.format("(value ->> 2)")
+    + " ORDER BY place",
 }
 _DETAILS = {"sqlite": ", json_extract(value, '$[5]')", "postgresql": ", value ->> 5"}
-_INSERT_ONE = """
+_INSERT_ONE = f"""
 INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
-VALUES (?, ?, ?, ?, ?, (
+SELECT ?, ?, ?, ?, ?, (
     SELECT endpoint FROM subscription INDEXED BY subscription_delivered
     WHERE subscription_id = ? AND endpoint IS NOT NULL
-))
+) WHERE {_IS_NOT_REMOVED.format("?")}
 """
 """For SQLite, where writing and reading the JSON of a single row would cost more than inserting it."""
 # Without the OFFSET, SQLite would flatten the subquery, and parse a document's whole list for each of its rows.
-_INSERT_FAN_OUTS = """
+_INSERT_FAN_OUTS = f"""
 INSERT INTO notification (document, document_id, subscription_id, endpoint)
 SELECT given.document, given.document_id, named.value, (
     SELECT s.endpoint FROM subscription AS s INDEXED BY subscription_delivered
@@ -87,15 +94,19 @@ FROM (
         json_extract(value, '$[2]') AS subscription_ids
     FROM json_each(?) LIMIT -1 OFFSET 0
 ) AS given CROSS JOIN json_each(given.subscription_ids) AS named
+WHERE {_IS_NOT_REMOVED.format("named.value")}
 """
 """For SQLite, where it takes half the time of rows."""
 _BEFORE_COPY = """
-SELECT NOT (relhasrules OR row_security_active(oid)), ARRAY(
-    SELECT (SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = given.name AND s.endpoint IS NOT NULL)
-    FROM unnest(%b::text[]) WITH ORDINALITY AS given (name, place) ORDER BY place
-) FROM pg_catalog.pg_class WHERE oid = 'notification'::regclass
+SELECT (
+    SELECT NOT (relhasrules OR row_security_active(oid)) FROM pg_catalog.pg_class WHERE oid = 'notification'::regclass
+), array_agg(
+    (SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = given.name AND s.endpoint IS NOT NULL)
+    ORDER BY place
+), array_agg(name) FILTER (WHERE (SELECT 1 FROM subscription AS s WHERE s.subscription_id = given.name) IS NULL)
+FROM unnest(%b::text[]) WITH ORDINALITY AS given (name, place)
 """
-"""Whether COPY does what INSERT does, which a user's rules and policies prevent; and some subscriptions' endpoints."""
+_REMOVED = "SELECT subscription_id FROM unregistered WHERE subscription_id = ANY (%b::text[])"
 _COPIED_FROM = 64
 """Fewer rows do not repay the further round trips of a COPY."""
 _REFUSED = "the notification"
@@ -311,7 +322,7 @@ def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
 def _insert_all(connection: sa.Connection, rows: Sequence[Row]) -> None:
     dialect = connection.dialect.name
     if len(rows) == 1 and len(rows[0]) == len(COLUMNS) and dialect == "sqlite":
-        engines.execute(connection, _INSERT_ONE, *rows[0], rows[0][2])
+        engines.execute(connection, _INSERT_ONE, *rows[0], *[rows[0][2]] * 3)
         return
     has_details = bool(rows) and max(map(len, rows)) > len(COLUMNS)
     details = (", details", _DETAILS[dialect]) if has_details else ("", "")
@@ -333,7 +344,7 @@ def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut]) -> N
 
 
 def _insert_columns(connection: sa.Connection, columns: FanOutColumns, count: int) -> bool:
-    """As `_insert`, for so many notifications; False if PostgreSQL's COPY cannot be used or does not pay."""
+    """As `_insert`, for so many notifications; False if PostgreSQL's COPY cannot take them all or does not pay."""
     if connection.dialect.name == "sqlite":
         statement, values = _INSERT_FAN_OUTS, [columns.documents, columns.document_ids, columns.subscription_ids]
         if columns.has_results:
@@ -345,21 +356,33 @@ def _insert_columns(connection: sa.Connection, columns: FanOutColumns, count: in
         return False
     rows, text = columns.pairs(), pa.BufferOutputStream()
     names = pc.dictionary_encode(rows["subscription_id"])
-    may_copy, endpoints = engines.execute(connection, _BEFORE_COPY, names.dictionary.to_pylist()).fetchone()
-    if may_copy:
-        rows = rows.append_column("endpoint", pa.array(endpoints, pa.string()).take(names.indices))
-        csv.write_csv(rows, text, csv.WriteOptions(include_header=False))
-        engines.copy_csv(connection, f"notification ({', '.join(rows.schema.names)})", memoryview(text.getvalue()))
-    return bool(may_copy)
+    may_copy, endpoints, removed = _before_copy(connection, names.dictionary.to_pylist())
+    if removed or not may_copy:
+        return False
+    rows = rows.append_column("endpoint", pa.array(endpoints, pa.string()).take(names.indices))
+    csv.write_csv(rows, text, csv.WriteOptions(include_header=False))
+    engines.copy_csv(connection, f"notification ({', '.join(rows.schema.names)})", memoryview(text.getvalue()))
+    return True
+
+
+def _before_copy(connection: sa.Connection, names: list[str]) -> tuple[bool, list[str | None], set[str]]:
+    """Whether COPY does what INSERT does, the endpoints of some subscriptions, and those of them that are removed.
+
+    A user's rules and policies prevent COPY.
+    """
+    may_copy, endpoints, absent = engines.execute(connection, _BEFORE_COPY, names).fetchone()
+    removed = engines.execute(connection, _REMOVED, absent).fetchall() if absent else ()
+    return may_copy, endpoints, {name for (name,) in removed}
 
 
 def _copy(connection: sa.Connection, rows: Sequence[Row], *, has_details: bool) -> bool:
     """Write rows by PostgreSQL's COPY, with one look-up for each subscription; False if COPY cannot be used."""
     names = list({row[2] for row in rows})
-    may_copy, found = engines.execute(connection, _BEFORE_COPY, names).fetchone()
+    may_copy, found, removed = _before_copy(connection, names)
     if not may_copy:
         return False
-    columns, complete = list(COLUMNS), list[tuple[Any, ...]](rows)
+    columns = list(COLUMNS)
+    complete: list[tuple[Any, ...]] = [row for row in rows if row[2] not in removed]
     if has_details:
         columns.append("details")
         complete = [row if len(row) > len(COLUMNS) else (*row, None) for row in complete]

@@ -199,7 +199,8 @@ class Store(Database):
         dead letter of kind `document_differs`. One whose id or stream the store cannot hold is a dead letter of kind
         `invalid_field`. `publisher` should know the subscriptions as they are now: a `Matcher` does, and
         `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself. Areas and
-        `once_per` need the service; a warning is logged if a subscription has either.
+        `once_per` need the service; a warning is logged if a subscription has either. The log gets no notification of
+        a subscription that has been removed from the store.
 
         Join state is in the broker, not in the store, and is not rolled back if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
