@@ -102,7 +102,7 @@ def test_an_alert_looks_in_the_chosen_stream_and_area(operator):
     )
     assert [len(operator.told(name)) for name in (*STREAMS, "here", "far")] == [4, 4, 1, 0, 1, 0]
     assert shown(operator, "here")["area"] == "47.6,9.3 20"
-    assert "area is ignored" in send(operator, do="", words="harbour", stream="mixed", area="47.6,9.3 20")
+    assert "area cannot apply" in send(operator, do="", words="harbour", stream="mixed", area="47.6,9.3 20")
 
 
 @pytest.mark.parametrize("name", [None, *Profile.names()])

@@ -13,9 +13,11 @@ import pytest
 import sqlalchemy as sa
 from fastapi.testclient import TestClient
 
+from sardonyx import Subscription
 from sardonyx.profiles import Profile
+from sardonyx.publishing.areas.geometry import as_geojson
 from sardonyx.service import Service, ServiceSettings, create_app, outgoing
-from sardonyx.store import tables
+from sardonyx.store import Delivery, tables
 from tests.support import manual
 
 STORM = Profile.load("cap").sample("storm.xml")
@@ -80,7 +82,10 @@ def test_a_subscription_keeps_its_stream_and_area_when_it_is_changed(browser: Te
         "subscription_id": "far",
         "area": "47.65,9.48 10",
     }
-    assert browser.post("/try", data=fields).status_code == 200
+    assert "an area cannot apply" in browser.post("/try", data=fields).text
+    far = Subscription("far", "//event", stream="elsewhere")
+    service.store.register_many([far], delivery=Delivery(area=as_geojson(fields["area"])))
+    assert browser.post("/try", data=fields | {"changes": "far"}).status_code == 200
     form = browser.get("/try?subscription=far").text
     assert "<option selected>elsewhere</option>" in form
     assert ">47.65,9.48 10</textarea>" in form

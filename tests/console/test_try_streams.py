@@ -63,11 +63,12 @@ def test_entries_are_filtered_by_their_cap_areas_and_the_others_are_reported(cli
 
 
 @pytest.mark.parametrize("stream", ["ubl", "plain"])
-def test_an_area_that_the_stream_ignores_is_reported(client: TestClient, stream: str) -> None:
-    warning = f"the area is ignored: the stream '{stream}' has no profile with areas"
+def test_an_area_that_cannot_apply_is_noted_and_not_saved(client: TestClient, stream: str) -> None:
+    warning = f"an area cannot apply, since the stream '{stream}' has no profile with areas"
     fields = {"stream": stream, "format": "cap", "document": "sample storm.xml", "query": "/*"}
     page = tried(client, **fields, area="0,0 5")
     assert warning in page
     assert "This document matches" in page
     assert warning in tried(client, **fields, area="0,0 5", do="save", subscription_id="s")
+    assert client.get("/v1/subscriptions/s").status_code == 404
     assert warning not in tried(client, **fields)

@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from typing import Any
 
 import pyarrow as pa
@@ -106,8 +107,10 @@ class RegistrationPolicy:
     """Raises `InvalidFieldError` for GeoJSON that is no valid area."""
     namespaces: Mapping[str, Callable[[str], Namespaces]] = field(default_factory=dict)
     """By stream, the prefixes of subscriptions that bring none, given their language."""
-    stream_warning: Callable[[str | None, bool], str | None] | None = None
-    """What may be wrong with subscribing to a stream, given whether the subscription has an area."""
+    area_refusal: Callable[[str | None], str | None] = lambda _stream: None
+    """Why a subscription to a stream must not get an area, if it must not."""
+    stream_warning: Callable[[str | None], str | None] | None = None
+    """What may be wrong with subscribing to a stream."""
     has_parts: bool = False
     """Whether the documents of some stream have parts with areas of their own."""
     publish_refusal: Callable[[str], str | None] | None = None
@@ -165,10 +168,10 @@ class Registration:
         self._orphaned: list[str] = []
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
-        self._streams: dict[tuple[str | None, bool], str] = {}
+        self._streams: dict[str | None, str] = {}
+        """The first subscription of each stream."""
         self._with_area: dict[str, str] = {}
         """By a language of `_AREA_WARNINGS`, the first subscription that has an area."""
-        """The first subscription of each stream, with and without an area."""
 
     def run(
         self,
@@ -205,8 +208,8 @@ class Registration:
         for name, count in self._cleared.items():
             first = self._first_cleared[name]
             self._warnings.append(f"rows that clear the {name} of a subscription: {count:,}, the first: {first!r}")
-        for key, first in self._streams.items():
-            if self._policy.stream_warning and (warning := self._policy.stream_warning(*key)):
+        for stream, first in self._streams.items():
+            if self._policy.stream_warning and (warning := self._policy.stream_warning(stream)):
                 self._warnings.append(warning if total == 1 else f"{warning} (the first such row: {first!r})")
         self._warnings += (_AREA_WARNINGS[language].format(name) for language, name in self._with_area.items())
         refused = (*self._refused, *replaced(self._batches))
@@ -352,6 +355,24 @@ class Registration:
     def _unfit_for_lookups(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         return admission.refusals(table, self._options, Holdings(connection))
 
+    def _idle_areas(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        """The areas that would select nothing. A stored one may stay, so that its subscription can be resumed."""
+        table = self._effective(table)
+        numbers = pc.indices_nonzero(pc.is_valid(table["area"]).combine_chunks())
+        rows = table.select([*FIELDS, "area"]).take(numbers)
+        refusal = cache(self._policy.area_refusal)
+        reasons = list(map(refusal, rows["stream"].to_pylist()))
+        for at in pc.indices_nonzero(pc.equal(rows["language"], "xscl").combine_chunks()).to_pylist():
+            own = list(map(refusal, _streams_of_join(self._policy.judge(), rows.slice(at, 1))))
+            reasons[at] = own[0] if all(own) else None
+        if not any(reasons):
+            return
+        found = _stored(connection, rows["subscription_id"].to_pylist(), ("stream", "area"))
+        stored = {(name, stream): area for name, stream, area in found}
+        for number, row, reason in zip(numbers.to_pylist(), rows.to_pylist(), reasons, strict=True):
+            if reason and not _is_same_json(stored.get((row["subscription_id"], row["stream"])), row["area"]):
+                yield number, InvalidFieldError(reason)
+
     def _wrong_once_per(self, _connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         """It is checked with the options that an import keeps, which must fit the row's new language and prefixes."""
         table = self._effective(table)
@@ -375,7 +396,7 @@ class Registration:
         with _change(self._database) as (connection, incoming, version):
             references = [self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted]
             references = references if self._policy.checks_references else []
-            checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses)
+            checks = (self._wrong_once_per, *references, self._unfit_for_lookups, self._idle_areas, _chained_pauses)
             shown, orphans = self._policy.scope.shown, Orphans(connection)
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
@@ -416,12 +437,10 @@ class Registration:
             names = table["subscription_id"].filter(pc.and_(has_area, pc.equal(table["language"], language)))
             if len(names):
                 self._with_area.setdefault(language, self._policy.scope.shown(names[0].as_py()))
-        for is_limited in (False, True):
-            rows = table.select(["stream", "subscription_id"]).filter(pc.equal(has_area, is_limited))
-            streams = rows["stream"].unique()[: _CHECKED_STREAMS - len(self._streams)]
-            firsts = rows["subscription_id"].take(pc.index_in(streams, value_set=rows["stream"].combine_chunks()))
-            for stream, first in zip(streams.to_pylist(), firsts.to_pylist(), strict=True):
-                self._streams.setdefault((stream, is_limited), first)
+        streams = table["stream"].unique()[: _CHECKED_STREAMS - len(self._streams)]
+        firsts = table["subscription_id"].take(pc.index_in(streams, value_set=table["stream"].combine_chunks()))
+        for stream, first in zip(streams.to_pylist(), firsts.to_pylist(), strict=True):
+            self._streams.setdefault(stream, first)
 
     def _with_kept(self, connection: sa.Connection, table: pa.Table) -> tuple[pa.Table, dict[str, list[str]]]:
         """Imported rows with the stored options that they omit; and by id, the stored fields that they clear."""
@@ -506,6 +525,20 @@ def unregister(database: Database, names: Sequence[str]) -> list[str]:
 
 def _compile(index: _core.Index, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
     return ((row, from_core(fields["kind"], fields)) for row, _, fields in index.register(table.select(FIELDS)))
+
+
+def _streams_of_join(index: _core.Index, row: pa.Table) -> list[str | None]:
+    """The streams that the join in a table of one row reads; None stands for every stream."""
+    index.register(row.select(FIELDS))
+    reads, _ = index.join_extent(row["subscription_id"][0].as_py()) or ((), None)
+    return [name if is_storable(name) else None for name in reads] or [None]
+
+
+def _is_same_json(stored: str | None, given: str) -> bool:
+    try:
+        return stored is not None and (stored == given or json.loads(stored) == json.loads(given))
+    except ValueError:  # SQL can store any text
+        return False
 
 
 def _without_queries(table: pa.Table, rows: Collection[int]) -> pa.Table:

@@ -109,7 +109,8 @@ def bad_requests(routes: list[Any]) -> Iterator[tuple[str, str, dict[str, Any]]]
 
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
 def test_bad_values_are_client_errors(tmp_path: Path, request: pytest.FixtureRequest, dialect: str) -> None:
-    service = make(tmp_path, store=request.getfixturevalue("store_database") if dialect == "postgresql" else None)
+    store = request.getfixturevalue("store_database") if dialect == "postgresql" else None
+    service = make(tmp_path, store=store, streams={"alerts": {"profile": "cap"}})
     with client_of(service, raise_server_exceptions=False) as client:
         # One of the requests revokes key 1.
         client.headers["Authorization"] = f"Bearer {service.keys.make('second', ['admin'])}"

@@ -4,7 +4,7 @@ import asyncio
 
 from sardonyx.service.api.models import SubscriptionChanges
 from sardonyx.service.api.tenants import TenantFields
-from tests.service.conftest import listening
+from tests.service.conftest import listening, make
 from tests.service.receiver import receiving
 
 
@@ -66,7 +66,8 @@ async def change_all_at_once(client, method, path, fields):
     await assert_stored(client, path, second)
 
 
-def test_a_subscription(service):
+def test_a_subscription(tmp_path):
+    service = make(tmp_path, streams={name: {"profile": "cap"} for name in SUBSCRIPTION["stream"]})
     assert SUBSCRIPTION.keys() == SubscriptionChanges.model_fields.keys()
 
     async def run():

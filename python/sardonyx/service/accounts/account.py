@@ -49,7 +49,6 @@ from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.accounts.names import name_after_edit
 from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.service.accounts.registration_warnings import (
-    area_warning,
     interruption_warnings,
     stream_warning,
 )
@@ -435,6 +434,7 @@ class Account(Queries):
             checks_references=True,
             row_options=True,
             check_area=read_area,
+            area_refusal=self.area_refusal,
             publish_refusal=publish_refusal,
             stream_warning=self._stream_warning,
             warns_of_unindexed=False,
@@ -452,12 +452,19 @@ class Account(Queries):
         )
         return Registration(self.store, policy, wishes, delay, status)
 
-    def _stream_warning(self, stream: str | None, has_area: bool) -> str | None:
-        owner = self.stages.tenants.owner_of(stream)
-        is_checked = self.scope.tenant is not None or owner.tenant_id is not None  # admission refuses a wrong name
-        streams, shown = self._publishing.population.streams, stream and self.scope.shown(stream)
-        mistyped = None if is_checked else stream_warning(streams, self, shown, has_area)
-        return mistyped or (area_warning(streams, shown) if has_area else None)
+    def _stream_warning(self, stream: str | None) -> str | None:
+        if self.scope.tenant is not None or self.stages.tenants.owner_of(stream).tenant_id is not None:
+            return None  # admission refuses a wrong name
+        return stream_warning(self._publishing.population.streams, self, stream)
+
+    def area_refusal(self, stream: str | None) -> str | None:
+        """Why no area can apply to the documents of a stream, given as it is stored; None stands for every stream."""
+        streams = self._publishing.population.streams
+        profiles = map(streams.profile, [stream] if stream else streams.known)
+        if any(each and (each.document.area or each.document.geocode) for each in profiles):
+            return None
+        cause = f"the stream {self.scope.shown(stream)!r} has no" if stream else "no stream has a"
+        return f"an area cannot apply, since {cause} profile with areas; set one such as cap, or remove the area"
 
     def unregister(self, subscription_id: str) -> None:
         """Remove a subscription. Raises `UnknownSubscriptionError`."""

@@ -10,7 +10,7 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import NOTICES
 
-__all__ = ["area_warning", "interruption_warnings", "stream_warning"]
+__all__ = ["interruption_warnings", "stream_warning"]
 
 
 def interruption_warnings(
@@ -28,7 +28,7 @@ def interruption_warnings(
     return [f"it was {was}: the documents since {since:%Y-%m-%d %H:%M} UTC were not matched with it{state}"]
 
 
-def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_area: bool) -> str | None:
+def stream_warning(streams: Streams, queries: Queries, stream: str | None) -> str | None:
     """A warning if a stream looks mistyped."""
     configured = list(streams.known)
     if not stream or not configured or stream in (*configured, NOTICES):
@@ -37,14 +37,4 @@ def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_a
         return None
     meant = get_close_matches(stream.lower(), configured, 1)
     advice = f"did you mean {meant[0]!r}?" if meant else "check its name, unless it is new or a join feeds it"
-    also = ", and the area is ignored there" if has_area else ""
-    return f"the stream {stream!r} is not configured and has no documents{also}; {advice}"
-
-
-def area_warning(streams: Streams, stream: str | None) -> str | None:
-    """A warning for a subscription with an area, if the documents of its stream cannot have areas."""
-    profiles = map(streams.profile, [stream] if stream else streams.known)
-    if any(each and (each.document.area or each.document.geocode) for each in profiles):
-        return None
-    cause = f"the stream {stream!r} has no" if stream else "no stream has a"
-    return f"the area is ignored: {cause} profile with areas, such as cap"
+    return f"the stream {stream!r} is not configured and has no documents; {advice}"

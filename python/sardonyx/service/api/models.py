@@ -73,7 +73,7 @@ class Wishes(Model):
     endpoint: str | None = Field(default=None, description="The endpoint that gets its notifications.")
     area: dict[str, Any] | None = Field(
         default=None,
-        description="GeoJSON: documents about other areas are left out, if their profile defines areas.",
+        description="GeoJSON: documents about other areas are left out. The stream needs a profile with areas.",
     )
     delay_seconds: PositiveFloat | None = Field(
         default=None, description="How long notifications may be delayed and batched.", le=86_400 * 36_500

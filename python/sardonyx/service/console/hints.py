@@ -10,7 +10,6 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import backtesting
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.plain_words import is_always_true, misunderstanding, words_of
-from sardonyx.service.accounts.registration_warnings import area_warning
 from sardonyx.service.console.rendering import counted
 from sardonyx.store.records import Backtest
 
@@ -33,8 +32,8 @@ def offer_of(draft: Subscription, has_matches: bool) -> Offer | None:
 
 
 def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:
-    """The warning of registration, if a draft has an area and its stream cannot have any."""
-    found = None if area is None else area_warning(account.stages.publishing.population.streams, draft.stream)
+    """A note if the stream has no areas. Saving refuses a new area then, but a stored one may have lost its profile."""
+    found = None if area is None else account.area_refusal(draft.stream and account.scope.stored_stream(draft.stream))
     return [] if found is None else [f"Note: {found}"]
 
 
