@@ -23,7 +23,8 @@ from sardonyx.service.connectors.feed import source as feeds
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store import tables
 from sardonyx.store.sources import save
-from tests.service.conftest import soon
+from tests.service.clock import SimulatedClock
+from tests.service.conftest import make, soon
 from tests.support.feeds import Poller, Site, folder_poller, item, rss, run, stored
 
 CAP = Profile.load("cap")
@@ -358,5 +359,50 @@ def test_a_file_that_returns_to_what_it_said_is_published_again(tmp_path: Path) 
         old(status, 50)
         assert [each.partition("#")[0] for each in look()] == ["status.xml"] * 5
         (folder / "other").mkdir()
-        status.rename(folder / "other" / "status.xml")
+        old(status.rename(folder / "other" / "status.xml"))
         assert len(look()) == 6
+
+
+def test_a_file_that_is_moved_is_not_published_again(tmp_path: Path) -> None:
+    with watched(tmp_path) as (folder, look):
+
+        def write(name: str, text: str, seconds: int = 1) -> None:
+            (folder / name).write_text(text)
+            os.utime(folder / name, (seconds, seconds))
+
+        (folder / "done").mkdir()
+        write("a", "<a/>")
+        assert look() == ["a"]
+        (folder / "a").rename(folder / "done" / "a")
+        write("a", "<b/>", 2)
+        assert len(look()) == 2, "only the file that has taken its name"
+        (folder / "a").rename(tmp_path / "unlisted")
+        look()
+        (folder / "done" / "a").rename(folder / "older")
+        (tmp_path / "unlisted").rename(folder / "done" / "a")
+        assert len(look()) == 2
+        write("copy", "<a/>")
+        assert look()[2:] == ["copy"]
+        (folder / "copy").unlink()
+        write("other content", "<c/>")
+        write("other time", "<a/>", 3)
+        assert sorted(look()[3:]) == ["other content", "other time"]
+
+
+def test_an_equal_file_long_after_a_removal_is_new(tmp_path: Path) -> None:
+    service = make(tmp_path, clock := SimulatedClock())
+    (folder := tmp_path / "in").mkdir()
+    reader = folder_poller(service, "s", folder)
+
+    async def arrive_and_go() -> None:
+        for name in ("monday", "tuesday"):
+            (folder / name).write_text("<ping/>")
+            os.utime(folder / name, (1, 1))
+            await reader.look()
+            (folder / name).unlink()
+            await reader.look()
+            clock.move(timedelta(days=1))
+        assert [each.document_id for each in stored(service)] == ["monday", "tuesday"]
+        await service.close()
+
+    asyncio.run(arrive_and_go())

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import islice
 from pathlib import Path, PurePath
 from typing import IO, Annotated, Any
@@ -48,6 +48,8 @@ _COUNTED_RECORDS = 1_000_000
 """Beyond so many different records of a file, a record that equals an earlier one counts as a repeat."""
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
+_MOVED = "- -"
+"""Replaces size and time in the mark of a name whose file is now known under another name."""
 _logger = logging.getLogger("sardonyx")
 _UNREAD = "/"
 """Begins the key of the mark of a file or folder that the first poll could not read. No file's name does."""
@@ -90,6 +92,10 @@ class _File:
     arrived_at: float
     """Moving a file into the folder keeps `changed_at`."""
 
+    def has(self, stored_mark: str) -> bool:
+        """Whether it has the size and the time with which a stored mark begins."""
+        return f"{stored_mark} ".startswith(f"{self.mark} ")
+
 
 @dataclass(slots=True)
 class _Unfinished:
@@ -115,8 +121,8 @@ class FolderSource(Source):
     """Looks at a folder and the folders in it again and again. Files stay where they are.
 
     A file is published when it is well-formed, so that nobody sees half of one. If it changes later, it is published
-    again; of an archive or a dump, only the documents that are new. Names that start with a dot are left out:
-    programs write there what they rename when it is complete.
+    again; of an archive or a dump, only the documents that are new. A file that is moved or renamed within the
+    folder is not. Names that start with a dot are left out: programs write there what they rename when it is complete.
     """
 
     duplicates_advice = None
@@ -124,6 +130,8 @@ class FolderSource(Source):
 
     def __init__(self, settings: FolderSettings, context: Context) -> None:
         self.backoff = Backoff(settings.poll_seconds)
+        self._move_time = timedelta(seconds=2 * settings.poll_seconds + _PATIENCE_SECONDS)
+        """A listing can miss a file that is moved meanwhile. An equal file that comes later than this is a new one."""
         broker = context.shared.settings.broker
         self._intake, self._memory, self._reporter = context.shared.intake, context.memory, context.reporter
         self._decoder = self._intake.decoder(
@@ -155,10 +163,17 @@ class FolderSource(Source):
         """The files that are new and complete."""
         known, started, self._fault = self._memory.items, time.monotonic(), None
         found, error = await asyncio.to_thread(self._files)
-        new = [file for name, file in found.items() if not f"{known.get(name, '')} ".startswith(f"{file.mark} ")]
+        new = [file for file in found.values() if not file.has(known.get(file.name, ""))]
         # Looking at a very large folder takes a while, and must not keep a processor busy.
         self.delay_seconds = 10 * (time.monotonic() - started)
-        if (since := self._memory.backlog_since) is not None:
+        since = self._memory.backlog_since
+        moves = self._moves(new, found)
+        # During a first poll, the marks may be those of a folder that this one replaces.
+        while new and since is None and (moved := await asyncio.to_thread(next, moves, None)) is not None:
+            if moved:
+                yield MessageBatch(marks=moved)
+                new = [file for file in new if not file.has(moved.get(file.name, ""))]
+        if since is not None:
             new = self._of_first_poll(new, found, since)
         if error is None:  # otherwise the files that cannot be seen may still be there
             await asyncio.to_thread(self._retain, found)
@@ -198,6 +213,38 @@ class FolderSource(Source):
             if self._seen is not None:
                 await asyncio.to_thread(self._seen.save, set(map(self._part, batch.marks)))
             yield MessageBatch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
+
+    def _moves(self, new: Sequence[_File], found: Mapping[str, _File]) -> Iterator[dict[str, str | None]]:
+        """The changes to the marks for those `new` files that were published under another name, in bounded steps.
+
+        Such a file has the size, the time and the content of one that has just left its name, and each counts once.
+        """
+        left: dict[str, dict[str, list[tuple[str, str]]]] = {}
+        for name, mark in self._memory.present_within(self._move_time).items():
+            if mark.count(" ") == 3 and not (name in found and found[name].has(mark)):
+                own, content, number = mark.rsplit(" ", 2)
+                left.setdefault(own, {}).setdefault(content, []).append((name, number))
+        marks: dict[str, str | None] = {}
+        taken: set[str] = set()
+        size = 0
+        for file in (each for each in new if each.mark in left):
+            digest = hashlib.blake2b(digest_size=8)
+            try:
+                with open(file.path, "rb") as opened:
+                    for item in self._hashed(opened, digest):
+                        if (size := size + size_of(item.payload)) > _BYTES:
+                            yield marks
+                            marks = {}
+                            size = 0
+            except OSError:
+                continue  # publishing reports it
+            if names := left[file.mark].get(content := digest.hexdigest()):
+                name, number = names.pop()
+                if name not in taken:  # another file may have been moved to that name
+                    marks[name] = f"{_MOVED} {content} {number}"
+                marks[file.name] = f"{file.mark} {content} {number}"
+                taken.add(file.name)
+        yield marks
 
     def _retain(self, found: Collection[str]) -> None:
         forgotten = self._memory.retain(found)
@@ -349,9 +396,7 @@ class FolderSource(Source):
         """
         digest, last = hashlib.blake2b(digest_size=8), None  # of one document, this is its `fingerprint`
         unchanged = 0
-        for count, last in enumerate(self._reader.items(opened, "", on_skip=lambda _: None), 1):
-            digest.update(last.suffix.encode())
-            digest.update(untrimmed(last.payload) if isinstance(last.payload, bytes) else last.payload.kind.encode())
+        for count, last in enumerate(self._hashed(opened, digest), 1):
             if self._has_events and digest.hexdigest() == published:
                 unchanged = count
             yield size_of(last.payload)
@@ -359,6 +404,13 @@ class FolderSource(Source):
             return None, [], 0
         kept = [last] if last and not last.suffix and isinstance(last.payload, bytes) else []
         return digest.hexdigest(), kept, unchanged
+
+    def _hashed(self, opened: IO[bytes], digest: hashlib.blake2b) -> Iterator[Item]:
+        """The items of a file, each after it was added to a digest."""
+        for item in self._reader.items(opened, "", on_skip=lambda _: None):
+            digest.update(item.suffix.encode())
+            digest.update(untrimmed(item.payload) if isinstance(item.payload, bytes) else item.payload.kind.encode())
+            yield item
 
     def _ends_well(self, last: Item) -> bool:
         if isinstance(last.payload, DocumentError):

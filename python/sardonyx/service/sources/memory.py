@@ -75,6 +75,11 @@ class Memory:
         """The items that were in the source at the last look."""
         return {item: mark for item, mark in self.items.items() if item not in self._gone}
 
+    def present_within(self, period: timedelta) -> dict[str, str]:
+        """As `present`, and the items that have gone no longer ago than a period."""
+        since = (self._clock.now() - period).timestamp()
+        return {item: mark for item, mark in self.items.items() if self._gone.get(item, since) >= since}
+
     def keep_validators_private(self) -> None:
         """Forget the stored `etag` and `last_modified`, and store no new ones."""
         self.etag, self.last_modified, self._stores_validators = None, None, False
