@@ -172,7 +172,7 @@ class FolderSource(Source):
         while new and since is None and (moved := await asyncio.to_thread(next, moves, None)) is not None:
             if moved:
                 yield MessageBatch(marks=moved)
-                new = [file for file in new if not file.has(moved.get(file.name, ""))]
+                new = [file for file in new if not file.has(moved.get(file.name) or "")]
         if since is not None:
             new = self._of_first_poll(new, found, since)
         if error is None:  # otherwise the files that cannot be seen may still be there
