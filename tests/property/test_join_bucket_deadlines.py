@@ -572,9 +572,25 @@ def test_a_reader_that_waits_for_a_deadline_upstream_asks_for_no_tick(tmp_path):
     reader = max(both.cluster.times, key=lambda set_id: both.cluster.times[set_id].clock_us)
     before = both.cluster.counts["join_loaded_units"]
     assert not both.advance_one(reader, at(10_010))
-    assert both.cluster.counts["join_loaded_units"] - before <= 3
+    assert both.cluster.counts["join_loaded_units"] - before < 5, "the payment, and an order for each search"
     assert (both.cluster.times[reader].due_us, both.cluster.next_deadline_us) == (None, at(3600))
     assert both.advance(at(10_010)).total() == 50 + 1
+
+
+def test_a_reader_waits_for_the_next_deadline_upstream_if_an_advance_answers_the_first(tmp_path):
+    both = Both(
+        tmp_path,
+        f"{UNSHIPPED} PUBLISH overdue",
+        "S/request[id->a] NOT FOLLOWED BY{a = b, 30 s} overdue/result[.//id->b] PUBLISH lost",
+        "T/pay[id->c] NOT FOLLOWED BY{c = a, 5 s} lost/result[.//ref->a]",
+        buckets=1,
+    )
+    answered = documents("request", [1], 0) + documents("request", [100], 10) + documents("order", [1, 100], 8)
+    both.publish(answered + documents("request", [2], 20, "<ref>9</ref>"))
+    both.publish(documents("pay", [9], 48, stream="T") + documents("other", [0], 60, stream="T"))
+    upstream_first = sorted(both.oracle.broker.joins.stream_sets(), key=lambda each: len(each.streams))
+    advances = [Advance(each.stream_set_id, each.clock_us, each.clock_us + 5_000_000) for each in upstream_first]
+    assert Counter(row[0] for row in both.cluster.publish([], advances=advances)) == {"order8-0": 1, "order8-1": 1}
 
 
 @pytest.mark.parametrize("queries", READERS.values(), ids=READERS)

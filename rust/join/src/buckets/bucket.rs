@@ -305,7 +305,10 @@ impl Bucket {
 
     fn plan_advances(&mut self, advances: &[(StreamSetId, i64, i64)]) {
         self.steps.push_back(BucketStep::RingByClock(advances.iter().map(|(set, _, time)| (*set, *time)).collect()));
-        self.steps.extend(advances.iter().copied().map(|(set, _, time)| BucketStep::Advance(set, time)));
+        for (set, _, time) in advances.iter().copied() {
+            // The results of an earlier advance may have answered the deadline at which the last search ended.
+            self.steps.extend([BucketStep::RingUpstream(vec![(set, time)]), BucketStep::Advance(set, time)]);
+        }
     }
 
     /// Rings the alarms that an advance of stream sets to these times of arrival can fire, and returns their keys.
