@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from collections import Counter
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -120,6 +121,28 @@ def test_a_stream_fires_deadlines_without_documents_but_not_during_a_backlog(spa
         "a batch without documents and rows is not written"
     )
     assert [progress["numInputRows"] > 0 for progress in query.recentProgress[:2]] == [True, True]
+
+
+def test_on_the_executors_a_stream_fires_only_the_deadlines_of_its_readers(spark, tmp_path):
+    queries = {
+        "unshipped": "S/order[id->a] NOT FOLLOWED BY{a = b, 10 s} S/ship[id->b] PUBLISH overdue",
+        "unpaid": "overdue/result[.//id->a] NOT FOLLOWED BY{a = b, 5 s} T/pay[id->b]",
+    }
+    settings = JoinSettings(lateness=timedelta(0))
+    (oracle := Oracle(settings)).change([Subscription(name, query, "xscl") for name, query in queries.items()])
+    publish_generation(oracle.broker, tmp_path / "g")
+    found = []
+    for stream, ids, second in (("S", [1], 0), ("S", [2], 12), ("T", [3], 300), ("T", [4], 301)):
+        add_files(tmp_path / "in", [replace(each, stream=stream) for each in documents("order", ids, 1000 * second)])
+        each = match_each_batch(
+            tmp_path / "g", tmp_path / "state", lambda *_: None, payload="payload", document_id="document_id",
+            stream="stream", timestamp=sf.timestamp_micros("timestamp"), joins=settings, joins_on="executors",
+            write_joined=lambda joined, _: found.extend(row["subscription_id"] for row in joined.collect()),
+        )  # fmt: skip
+        source = spark.readStream.schema(SCHEMA).option("maxFileAge", "36500d").parquet(str(tmp_path / "in"))
+        with configured(spark, STATE_STORE | {"spark.sql.shuffle.partitions": "2"}):
+            each.attach(source).trigger(availableNow=True).start().awaitTermination()
+    assert found == ["unshipped", "unpaid"], "the second order may still be shipped"
 
 
 def test_a_stream_that_cannot_run_without_documents_says_so_when_it_gets_a_deadline(spark, tmp_path, caplog):
