@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from datetime import timedelta
 
-from sardonyx import Broker, Document
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.generators.join_text import to_text
@@ -63,6 +63,18 @@ def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
                     assert mark in ({kept[name]} if kept[name] in ("unread_input", "tie") else untied), seed
             met.update(found.values())
     assert met[None] > count < 10 * met["tie"], met
+
+
+def test_where_also_decides_which_earlier_document_is_a_tie_in_a_window_to_both_sides():
+    broker = Broker(BrokerSettings(joins=JoinSettings(grace=timedelta(seconds=5))))
+    query = "/*[id->a][n->p] NOT FOLLOWED BY{a = b WHERE q > p, -1 s TO 3 s} /ship[id->b][n->q]"
+    broker.register("unanswered", query, language="xscl")
+    documents = [
+        Document(name, f"<{name}><id>1</id><n>{n}</n></{name}>", timestamp=join_runs.timestamp(second * 10**6))
+        for name, n, second in (("ship", 2, 0), ("order", 1, 2))
+    ]
+    found = [*broker.publish_many(documents), *broker.advance(timedelta(days=1))]
+    assert {each.document_id: each.uncertainty for each in found}["order"] == "tie"
 
 
 PAUSES = (

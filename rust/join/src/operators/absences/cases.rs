@@ -341,8 +341,8 @@ impl AbsenceOperator<'_> {
                 if (-self.state.settings.grace_us..=0).contains(&gap) && !shape.is_reflexive {
                     let mut near = RowMatch { is_near_miss: true, ..row_match.clone() };
                     near.satisfied.iter_mut().for_each(|region| region.point.limits[MIN_GAP_AXIS] = STRICTLY_LATER);
-                    // A document of the same kind as the request has not come too early.
-                    if test != Some(TwinTest::Any) && rule != TwinRule::Heartbeats {
+                    // In a one-sided window, a document of the same kind as the request has not come too early.
+                    if test != Some(TwinTest::Any) && rule == TwinRule::ByIds {
                         near.twins = self.twin_regions(shape, left, tuple, partners, key, allowance)?;
                     }
                     if !Region::any_covers(&near.twins, shape) {
