@@ -155,9 +155,21 @@ _COORDINATOR_MOVING = (
 
 _CONSUMERS_ONLY = ("auto.offset.", "check.crcs", "fetch.", "group.", "heartbeat.", "max.poll.", "partition.assignment.",
                    "queued.", "session.")  # fmt: skip
-_PRODUCERS_ONLY = ("acks", "batch.", "compression.", "delivery.", "linger.", "message.send.", "message.timeout.",
-                   "partitioner", "queue.buffering.", "request.required.", "retries", "sticky.",
-                   "transaction.")  # fmt: skip
+_PRODUCERS_ONLY = (
+    "acks",
+    "batch.",
+    "compression.",
+    "delivery.",
+    "linger.",
+    "message.send.",
+    "message.timeout.",
+    "partitioner",
+    "queue.buffering.",
+    "request.required.",
+    "retries",
+    "sticky.",
+    "transaction.",
+)
 
 _READERS: IdleClients[Consumer] = IdleClients(methodcaller("close"))
 _ADMINS: IdleClients[AdminClient] = IdleClients(lambda _: None)  # one disconnects when its last user drops it

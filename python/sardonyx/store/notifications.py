@@ -366,7 +366,7 @@ def _insert_columns(connection: sa.Connection, columns: FanOutColumns, count: in
 
 
 def _before_copy(connection: sa.Connection, names: list[str]) -> tuple[bool, list[str | None], set[str]]:
-    """Whether COPY does what INSERT does, the endpoints of some subscriptions, and those of them that are removed.
+    """Return whether COPY can replace INSERT, the endpoint of each subscription, and the removed subscriptions.
 
     A user's rules and policies prevent COPY.
     """

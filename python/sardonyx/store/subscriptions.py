@@ -110,7 +110,7 @@ class RegistrationPolicy:
     area_refusal: Callable[[str | None], str | None] = lambda _stream: None
     """Why a subscription to a stream must not get an area, if it must not."""
     stream_warning: Callable[[str | None], str | None] | None = None
-    """What may be wrong with subscribing to a stream."""
+    """Returns a warning if the name of a stream looks mistyped."""
     has_parts: bool = False
     """Whether the documents of some stream have parts with areas of their own."""
     publish_refusal: Callable[[str], str | None] | None = None

@@ -171,7 +171,7 @@ def to_unsubscribe(stages: Stages, token: str) -> Any | None:
 
 
 async def confirm(stages: Stages, endpoint: Any) -> None:
-    """Begin to deliver to an endpoint, given as its row, with what has waited unless it was unsubscribed."""
+    """Begin to deliver to an endpoint, given as its row. Its backlog is sent too, unless it was unsubscribed."""
     await _answer(stages, endpoint, "confirmed")
 
 

@@ -168,7 +168,7 @@ class FolderSource(Source):
         self.delay_seconds = 10 * (time.monotonic() - started)
         since = self._memory.backlog_since
         moves = self._moves(new, found)
-        # During a first poll, the marks may be those of a folder that this one replaces.
+        # During a first poll, the marks may belong to a folder that this one replaces.
         while new and since is None and (moved := await asyncio.to_thread(next, moves, None)) is not None:
             if moved:
                 yield MessageBatch(marks=moved)
@@ -215,7 +215,7 @@ class FolderSource(Source):
             yield MessageBatch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
 
     def _moves(self, new: Sequence[_File], found: Mapping[str, _File]) -> Iterator[dict[str, str | None]]:
-        """The changes to the marks for those `new` files that were published under another name, in bounded steps.
+        """The changes to the marks for the `new` files that were published under another name, in bounded steps.
 
         Such a file has the size, the time and the content of one that has just left its name, and each counts once.
         """

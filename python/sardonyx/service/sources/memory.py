@@ -43,7 +43,7 @@ class Memory:
         self.etag: str | None = row.etag
         self.last_modified: str | None = row.last_modified
         self.redirected_to: str | None = None
-        """The URL of these two validators, unless it is the source's own. They are then not stored."""
+        """The redirect's target that sent `etag` and `last_modified`, if any. Its validators are not stored."""
         self._stores_validators = True
         self.failures: int = row.failures
         self.due_at: datetime | None = row.due_at

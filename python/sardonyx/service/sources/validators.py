@@ -1,4 +1,4 @@
-"""`Validators`: what makes the next poll of a feed a conditional request (RFC 9110, section 8.8)."""
+"""`Validators`: the headers that make a feed's next poll conditional (RFC 9110, section 8.8)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Validators:
 
     @classmethod
     def of(cls, url: str, headers: Mapping[str, str], now: datetime) -> Validators:
-        """Those of a response. A date that is not before the response's own would hide the next change.
+        """Read a response's validators. A `Last-Modified` that is not before `Date` would hide the next change.
 
         >>> sent = {"ETag": '"7"', "Date": "Fri, 01 May 2026 12:00:01 GMT"}
         >>> for second in range(3):

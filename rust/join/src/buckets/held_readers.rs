@@ -1,9 +1,9 @@
 //! Holds the watermark of a stream set at the first open deadline upstream of it, as a single engine does.
 //!
 //! A *reader* is a stream set that gets the results of other stream sets, along a chain or through a published stream.
-//! Its own streams may be ahead of theirs. Each bucket knows only its own deadlines, yet all must agree on the
+//! The reader's streams may be ahead of those sets. A bucket knows only local deadlines, yet all must agree on the
 //! watermarks. So a batch moves a reader no further than the watermarks upstream, and each bucket then reports how far
-//! its own deadlines allow the reader to go. The next batch starts by raising the watermark to the minimum of these
+//! its local deadlines allow the reader to go. The next batch starts by raising the watermark to the minimum of these
 //! reports, and fires the reader's deadlines up to there.
 
 use super::alarms::FiringProgress;
@@ -101,7 +101,7 @@ pub(super) fn ring_upstream(engine: &mut Engine, population: &Population, reader
 }
 
 /// Returns the stream sets upstream of readers whose deadlines before some time have all fired in earlier batches,
-/// although their watermarks are behind. Those upstream come first.
+/// although their watermarks are behind. Each stream set precedes its readers.
 ///
 /// A loaded key derives these deadlines again. They would keep the readers waiting, so they are fired again, which
 /// emits nothing. No deadline is open before the alarms that have rung, unless the batch has `fed` the stream set.

@@ -5,8 +5,8 @@
 //! `black_box` keeps the compiler from removing unused reads.
 //!
 //! Prefetching serves the workload of the benchmark `esper`, in which each of 10,000 customers has a pattern.
-//! Without it, that workload takes about a third longer. Timers and expiries read what was stored `lateness` or a window
-//! ago, which has left the cache in any busy stream.
+//! Without it, that workload takes about a third longer. Timers and expiries read tuples and series that are as old
+//! as `lateness` or a window, and so have left the cache in any busy stream.
 
 use super::Engine;
 use super::publish::ExtractedDocument;

@@ -50,7 +50,7 @@ class ClockHistory:
             self._entries = [*kept, idle]
 
     def see(self, clock_us: int, uptime_us: int) -> None:
-        """Record a clock that has no `Idle` of its own."""
+        """Record the clock of a waiting stream, for which the caller keeps no `Idle`."""
         self.add((self._entries[-1] if self._entries else Idle()).seeing(clock_us, uptime_us))
 
     def before(self, uptime_us: int) -> Idle:

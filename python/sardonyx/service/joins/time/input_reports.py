@@ -230,7 +230,7 @@ class InputReports:
 
 
 def _readers(all_sets: Sequence[StreamSet], arrivals: Arrivals, time_at: TimeAt) -> dict[str | None, list[_Reader]]:
-    """The times that need a hold before `arrivals`, by stream. Those of joins that name no stream are under None.
+    """The times that need a hold before `arrivals`, by stream. The key None is for joins that name no stream.
 
     A stream set whose paths may occur in `arrivals` for the first time is listed twice: with its own time, and with the
     one that it would then have. The stream sets that already follow those streams supply the latter.

@@ -6,7 +6,7 @@ sardonyx-buckets/plan-HASH.bin   each join's key and placement, and since when i
                                  inherits from the one before
 
 Repairs are `moved`, the joins whose state goes to the serial bucket; `void`, the marks of duplicates whose units are
-dropped, in hexadecimal; and `raised`, the stream sets whose watermarks no deadline upstream holds, with their new ones.
+dropped, in hexadecimal; and `raised`, the new watermark of each stream set that the batch before has held back.
 """
 
 from __future__ import annotations

@@ -90,7 +90,7 @@ def write(store: Store, new: Columns, changed: Columns) -> None:
 
 
 def skip_unsubscribed(connection: sa.Connection, endpoint_ids: Iterable[str]) -> None:
-    """Move those of some endpoints that are unsubscribed to the end of the log, before they leave that state."""
+    """Move the cursor of each given endpoint that is unsubscribed to the end of the log, before it returns."""
     if not (names := [row[0] for row in select_among(connection, _UNSUBSCRIBED, set(endpoint_ids))]):
         return
     with careful_mode():
