@@ -114,6 +114,12 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Any]:
 
 
 @pytest.fixture
+def ids_of_releases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The upgrade step that keeps the notification ids which earlier releases have recorded in their fixtures."""
+    monkeypatch.setenv("SARDONYX_NOTIFICATION_IDS", "without_stream")
+
+
+@pytest.fixture
 def refusing_address() -> Iterator[str]:
     """An address that refuses connections: the test holds the port, and does not listen."""
     with socket.socket() as held:

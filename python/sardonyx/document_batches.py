@@ -143,9 +143,8 @@ class _Report:
         self._doubted = len(self._notifications)
 
     def add_matches(self, report: MatchReport, documents: Sequence[Document]) -> None:
-        names = [document.document_id for document in documents]
-        self._notifications += report.notifications(names, [each.stream for each in documents], self._ids)
-        self.letters += report.dead_letters(names)
+        self._notifications += report._notifications_of(documents, self._ids)
+        self.letters += report.dead_letters([document.document_id for document in documents])
 
     def add_tables(
         self, tables: Sequence[pa.RecordBatch], documents: Sequence[Document], unreadable: dict[int, EncodingError]
@@ -376,6 +375,7 @@ class Batches:
         is_last: bool = True,
     ) -> None:
         chunk = [each for each in given if isinstance(each, Document)]
+        unrepaired = chunk
         # Everything is matched and joined with the subscriptions of one moment.
         view = self._index.view()
         now = datetime.now(UTC)
@@ -398,7 +398,8 @@ class Batches:
             self.watch.see_documents(chunk, has_matched=_has_matched(output))
         is_text = arrived.texts is not None and output.matched[1].num_rows
         unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
-        found.add_tables(self._repairer.advised(output.matched, arrived.payloads, arrived.texts), chunk, unreadable)
+        matched = self._repairer.advised(output.matched, arrived.payloads, arrived.texts)
+        found.add_tables(matched, unrepaired, unreadable)
         if arrived.ids.null_count:
             found.letters += unnamed(chunk)
         found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))

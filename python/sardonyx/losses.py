@@ -36,8 +36,9 @@ _LOSSES = {
     "future_timestamp": "documents whose timestamp is too far ahead for joins",
     "timestamp": "documents without a valid timestamp for joins",
     "state_limit": "documents for which the state of joins has no room",
+    "document_differs": "documents that joins could not tell from another one with the same id",
 }
-"""The losses that a report lists. The last four are the `JOIN_ERRORS`."""
+"""The losses that a report lists. The last five are the `JOIN_ERRORS`."""
 
 _MISTAKES = {
     "unrun_joins": (

@@ -1,13 +1,11 @@
 """The two rules for notification ids.
 
-- `without_stream` hashes the ids of document and subscription. It is the default everywhere but in the service.
-- `with_stream` hashes the document's stream, if it has one, with that hash. It is the service's default.
+- `without_stream` hashes only the ids of document and subscription.
+- `with_stream`, the default, hashes the document's stream, if it has one, with that hash. A document whose id is made
+  from a file's name also counts with the file's place and with its content, since such a name can be used again.
 
 The id of a join's notification is made by the core, covers the streams already, and is the same under both rules.
-While no rule is chosen, the service hashes it with the stream again, unless it has waited for time to pass.
-
-The defaults differ because unifying them would change ids that receivers have already seen. The library gives a
-document without an id a random id, since with a hash of its content, joins would skip the second of two equal messages.
+The library gives a document without an id a random id, since equal messages may be different events.
 
 A hash needs no coordination and is the same in a replay, so receivers can deduplicate.
 """
@@ -15,11 +13,10 @@ A hash needs no coordination and is the same in a replay, so receivers can dedup
 from __future__ import annotations
 
 import hashlib
-import logging
 import os
 import struct
-from collections.abc import Iterable, Sequence
-from typing import Any, Literal, cast, get_args
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -27,14 +24,17 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.errors import SettingsError
 
+if TYPE_CHECKING:
+    from sardonyx.model import Document
+
 IdRule = Literal["without_stream", "with_stream"]
 """Whether a notification's id depends on the stream of its document."""
 
-_REMEMBERED = 10_000
-"""Document ids among which a collision is noticed."""
+DEFAULT_RULE: IdRule = "with_stream"
 
+_SEPARATOR = "\0"
+"""No path has it."""
 _u64 = struct.Struct("<Q").pack
-_log = logging.getLogger("sardonyx")
 
 
 def notification_id(document_id: str, subscription_id: str, position: int = 0) -> str:
@@ -57,25 +57,57 @@ def chosen_rule(given: IdRule | None) -> IdRule | None:
     return cast("IdRule | None", rule)
 
 
+class FileIds(NamedTuple):
+    """Says which ids in a column are made from the names of files."""
+
+    folder: str
+    """The folder to which the names are relative, with a final slash; empty for absolute names."""
+    prefix: str = ""
+    """The start of all such ids."""
+
+
 class NotificationIds:
-    """Makes ids by a rule, and warns once if documents of two streams get the same ones. Thread-safe.
+    """Makes ids by a rule. Thread-safe.
 
     >>> [NotificationIds(rule).make("m1", "s1", "shop")[:4] == "2675" for rule in ("without_stream", "with_stream")]
     [True, False]
     """
 
-    def __init__(self, rule: IdRule | None = None) -> None:
-        self.rule = chosen_rule(rule)
-        """None: nobody chose one."""
-        self.warns = self.rule != "with_stream"
-        self.history: list[tuple[int, IdRule | None]] | None = None
+    def __init__(self, rule: IdRule | None = None, files: FileIds | None = None) -> None:
+        chosen = chosen_rule(rule)
+        self.rule = chosen or DEFAULT_RULE
+        self.is_chosen = chosen is not None
+        self.history: list[tuple[int, IdRule]] = [(0, self.rule)]
         """In the service: each change of the rule, with the number of the last notification before it."""
-        self._streams: dict[int, str | None] = {}
+        self._files = files
+
+    def identity(self, document: Document) -> str:
+        """The text that stands for a document in the methods `make` and `make_list`. It is mostly its id."""
+        name = document.document_id
+        if document.named_after is None or self.rule != "with_stream":
+            return name
+        file_name, place = document.named_after
+        if not name.startswith(file_name):  # the caller has given it another id
+            return name
+        payload = document.payload or b""
+        content = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else payload
+        return place + name[len(file_name) :] + _SEPARATOR + hashlib.blake2b(content, digest_size=16).hexdigest()
+
+    def identities(self, documents: pa.RecordBatch, rows: pa.Array) -> pa.Array:
+        """Like `identity`, from the columns `document_id` and `payload`. Only the given `rows` are valid."""
+        if self._files is None or self.rule != "with_stream":
+            return documents["document_id"]
+        names = documents["document_id"].cast(pa.string())
+        is_used = pc.is_in(pa.arange(0, len(names)), pc.unique(rows).cast(pa.int64()))
+        is_file = pc.and_(is_used, pc.starts_with(names, self._files.prefix)).fill_null(False)
+        contents = _core.content_ids(documents["payload"].filter(is_file).cast(pa.large_binary()))
+        folder = self._files.folder.encode("utf-8", "backslashreplace").decode()
+        of_files = pc.binary_join_element_wise(folder, names.filter(is_file), _SEPARATOR, contents, "")
+        return pc.replace_with_mask(names, is_file, of_files)
 
     def make(self, document_id: str, subscription_id: str, stream: str | None) -> str:
         """The id of a filter's or transformation's notification."""
-        plain = notification_id(document_id, subscription_id)
-        return _with_stream(plain, stream) if self.rule == "with_stream" else plain
+        return _by_rule(self.rule, None, document_id, subscription_id, stream)
 
     def make_list(self, document_id: str, subscription_ids: Sequence[str], stream: str | None) -> list[str]:
         """`make` for one document and many subscriptions."""
@@ -87,47 +119,27 @@ class NotificationIds:
     def make_array(self, document_ids: pa.Array, subscription_ids: pa.Array, streams: pa.Array) -> pa.Array:
         """`make` for string arrays of equal length."""
         plain = _core.notification_ids(document_ids, subscription_ids)
-        if self.rule != "with_stream":
+        if self.rule != "with_stream" or streams.null_count == len(streams):
             return plain
         streams = pc.fill_null(streams.cast(pa.string()), "")
         return pc.if_else(pc.equal(streams, ""), plain, _core.notification_ids(streams, plain))
 
     def of_stored(self, stored: str | None, document_id: str, subscription_id: str, stream: str | None) -> str:
-        """The id of a row of the log, whose own is null, a join's, or made by either rule."""
-        return _of_stored(self.rule, stored, notification_id(document_id, subscription_id), self.rule and stream)
+        """The id by this rule of a row of the log. An id that neither rule makes from these ids stays, as a join's."""
+        return _by_rule(self.rule, stored, document_id, subscription_id, stream)
 
-    def issued(self, row: Any, stream: str | None, *, is_reordered: bool = False) -> str:
+    def issued(self, row: Any, stream: str | None) -> str:
         """The id of a row of the log in the service: by the rule of the time when it was logged."""
-        history = [(0, self.rule)] if self.history is None else self.history
-        rule = next((each for after, each in reversed(history) if row.number > after), None)
-        if rule is None and row.document is None and not is_reordered:
-            stream = None  # by default that of a derived document does not count
-        return _of_stored(rule, row.notification_id, notification_id(row.document_id, row.subscription_id), stream)
-
-    def observe(self, documents: Iterable[tuple[str, str | None]]) -> None:
-        """Take note of the ids and streams of documents that have notifications."""
-        for document_id, stream in documents if self.warns else ():
-            if len(self._streams) >= _REMEMBERED:
-                self._streams.clear()
-            first = self._streams.setdefault(hash(document_id), stream or None)
-            if first != (stream or None):
-                self.warns = False
-                _log.warning(
-                    "the streams %r and %r both have a document %r: a subscription to both gets the same notification "
-                    "id twice, and a consumer that deduplicates drops one; set notification_ids to 'with_stream'",
-                    first,
-                    stream,
-                    document_id,
-                )
-                return
+        rule = next((each for after, each in reversed(self.history) if row.number > after), DEFAULT_RULE)
+        return row.issued_id or _by_rule(rule, row.notification_id, row.document_id, row.subscription_id, stream)
 
 
-def _of_stored(rule: IdRule | None, stored: str | None, plain: str, stream: str | None) -> str:
+def _by_rule(rule: IdRule, stored: str | None, document_id: str, subscription_id: str, stream: str | None) -> str:
+    plain = notification_id(document_id, subscription_id)
     qualified = _with_stream(plain, stream)
-    if stored is None or stored in (plain, qualified):
-        return plain if rule == "without_stream" else qualified
-    # By default the service hashes the stream into a join's id too, and issued ids must stay.
-    return _with_stream(stored, stream) if rule is None else stored
+    if stored is not None and stored not in (plain, qualified):
+        return stored
+    return plain if rule == "without_stream" else qualified
 
 
 def _with_stream(plain: str, stream: str | None) -> str:

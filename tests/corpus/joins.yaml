@@ -343,7 +343,7 @@
     q: [[m, n], [n, m]]
 
 - name: join-same-id-other-time
-  rule: Two documents of one stream and id never join each other, whatever their times.
+  rule: Two documents of one stream and id join each other only if their content differs.
   subscriptions:
     q: S//a->x[k->v] JOIN{v = w, 10} S//b->y[k->w]
     self: S//a->x[k->v] JOIN{v = w, 10} S//a->y[k->w]
@@ -353,7 +353,7 @@
     - {id: m, at: "3", xml: <a><k>1</k></a>}
     - {id: n, at: "4", xml: <b><k>1</k></b>}
   notifications:
-    q: [[m, n], [m, n]]
+    q: [[m, m], [m, m], [m, n], [m, n]]
     self: []
 
 - name: join-same-id-other-stream

@@ -58,12 +58,6 @@ def test_the_first_settings_of_a_section_are_valid(page: str, heading: str) -> N
     assert ServiceSettings(**given).model_fields_set >= set(given)
 
 
-def test_the_settings_for_joins_at_a_site_are_valid():
-    given = yaml.safe_load(manual.code(manual.read("guides/brokers.md", "If you use joins"), "yaml")[0])
-    broker = ServiceSettings(**given).broker
-    assert broker.notification_ids == "with_stream"
-
-
 def test_a_tenant_may_take_the_steps_that_resume_a_subscription(tmp_path: Path) -> None:
     text = manual.read("guides/tenants.md", "Share the service among tenants", "Resume a suspended subscription")
     commands = "".join(re.findall(r"```sh\n(.*?)```", text, re.DOTALL))

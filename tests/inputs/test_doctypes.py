@@ -80,4 +80,4 @@ def test_a_record_with_and_without_the_whole_doctype_is_one_document(order):
     payloads = [f"<!DOCTYPE all [{UNUSED}]><r/>".encode(), *records(UNUSED, "<r/><r n='2'/>")]
     with Store() as store:
         reports = [store.publish([Document("in#0", payloads[at])], Broker()) for at in order]
-    assert [[letter.kind for letter in each.dead_letters] for each in reports] == [[], [], ["document_differs"]]
+    assert [(each.repetitions, each.dead_letters) for each in reports] == [(0, ()), (1, ()), (0, ())]

@@ -103,15 +103,6 @@ def test_a_reply_that_an_ended_hold_has_made_late_ends_its_open_absence():
     assert marks == {f"order{key}": None for key in range(989, 1000) if key != 995}
 
 
-def test_a_repetition_with_other_content_gives_a_warning(caplog):
-    broker = broker_of(SHIPPED)
-    assert broker.publish_many([event("order", 1, 0), event("order", 1, 0)]).repetitions == 1
-    assert caplog.messages == []
-    assert broker.publish(event("order", 1, 0, "<n>2</n>")).repetitions == 1
-    (warning,) = caplog.messages
-    assert "other content has the same stream, id and timestamp: 1, such as 'order1'" in warning
-
-
 def test_absences_and_totals_name_their_keys():
     total = "shop/order[id->k][n->v] GROUP{k, 1 h} HAVING sum(v) > 1"
     primed = "shop/order[id->a'][n->v] NOT FOLLOWED BY{a' = b AND w = v, 10 s} depot/ship[id->b][n->w]"

@@ -107,8 +107,8 @@ def test_a_condition_in_a_chain_that_publishes() -> None:
     assert (said.matched, said.parts[-1].reason) == (True, 'count(x/v) = 2; x/v = "0", "1"; c = "1"')
 
 
-def test_documents_with_one_id_do_not_join() -> None:
-    said = explain(UNDERPAID, made("1", 0, "invoice", id=1, sum=100), made("1", 5, "payment", id=1, sum=80))
+def test_copies_of_a_document_do_not_join() -> None:
+    said = explain("/a[id->x] JOIN{x = y, 1 h} /a[id->y]", made("1", 0, "a", id=1), made("1", 5, "a", id=1))
     assert (said.matched, [part.text for part in said.parts if not part.held]) == (False, ["different documents"])
 
 

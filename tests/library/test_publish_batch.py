@@ -146,9 +146,9 @@ def test_wrong_columns_are_refused(given, message):
         _broker(JOINS).publish_batch(given)
 
 
-def test_streams_that_share_notification_ids_are_warned_of(caplog):
-    _broker([("all", "/a")]).publish_batch({"payload": ["<a/>"] * 2, "document_id": ["1"] * 2, "stream": ["x", "y"]})
-    assert "the streams 'x' and 'y' both have a document '1'" in caplog.text
+def test_streams_share_no_notification_id():
+    table = {"payload": ["<a/>"] * 2, "document_id": ["1"] * 2, "stream": ["x", "y"]}
+    assert len(_broker([("all", "/a")]).publish_batch(table).notifications["notification_id"].unique()) == 2
 
 
 def test_long_slices_and_many_short_ones_give_the_same_tables(monkeypatch):

@@ -37,8 +37,8 @@ def compared(folder, *steps, buckets=7):
             oracle.change(joins(*step))
             cluster.change(joins(*step))
         else:
-            found = cluster.publish(step)
-            assert found == oracle.publish(step)
+            found, accepted = cluster.publish_accepted(step)
+            assert found == oracle.publish(accepted)
             totals.append(found.total())
     return totals
 
@@ -51,7 +51,8 @@ def test_random_changes_and_replays(tmp_path):
             oracle.change(subscriptions)
             cluster.change(subscriptions)
             first = cluster.attempt(batch) if number % 3 == 0 else None
-            found, wanted = cluster.publish(batch), oracle.publish(batch)
+            found, accepted = cluster.publish_accepted(batch)
+            wanted = oracle.publish(accepted)
             assert (found - wanted, wanted - found) == ({}, {}), (seed, number)
             assert cluster.counts["repetitions"] == oracle.report.repetitions
             assert first in (None, cluster.stores), "a retry writes the same state"
@@ -65,10 +66,23 @@ def test_only_a_new_join_gets_a_replay(tmp_path):
     assert compared(tmp_path, (on("k"),), both, (on("k"), on("c")), both, later) == [30, 30, 60]
 
 
-def test_a_new_join_gets_a_replay_after_a_duplicate_with_other_content(tmp_path):
-    orders, others = documents("order", 0), documents("order", 0, shift=100)
-    steps = [(on("k"),), orders, others, (on("k"), on("c")), orders, documents("ship", 1)]
-    assert compared(tmp_path, *steps) == [0, 0, 0, 60]
+def revised(originals):
+    """Other content with the same keys."""
+    return [replace(one, payload=one.payload.replace("</c>", "</c><note/>")) for one in originals]
+
+
+def test_a_new_join_gets_a_replay_after_a_revision(tmp_path):
+    orders = documents("order", 0)
+    steps = [(on("k"),), orders, revised(orders), (on("k"), on("c")), orders, documents("ship", 1)]
+    assert compared(tmp_path, *steps) == [0, 0, 0, 90]
+
+
+@pytest.mark.parametrize("batches", [1, 2])
+def test_a_revision_joins_once_under_an_id_of_its_own(tmp_path, batches):
+    orders = documents("order", 0)
+    sent = [orders + revised(orders)] if batches == 1 else [orders, revised(orders)]
+    totals = compared(tmp_path, (on("k"),), *sent, revised(orders) + orders, documents("ship", 1))
+    assert totals == [0] * batches + [0, 60]
 
 
 def test_a_replay_and_its_original_give_one_result_after_a_move(tmp_path):
@@ -82,21 +96,27 @@ def test_a_join_that_has_moved_to_the_serial_bucket_gets_no_replay(tmp_path):
     assert compared(tmp_path, ("S/order",), orders, ("S/order", "S/order[k]", PUBLISHER), orders) == [30, 30]
 
 
-def test_a_duplicate_with_other_key_values_changes_nothing(tmp_path):
-    ships = documents("ship", 1, shift=100)
-    steps = [(on("k"),), documents("order", 0), documents("order", 0, shift=100) + ships[:15], ships[15:]]
-    assert compared(tmp_path, *steps) == [0, 0, 0]
-
-
-@pytest.mark.parametrize("as_table", [False, True])
-def test_of_conflicting_duplicates_in_one_batch_exactly_one_joins(tmp_path, as_table):
+@pytest.mark.parametrize("batches", [1, 2])
+def test_in_a_stream_a_revision_with_other_keys_joins_or_is_a_dead_letter(tmp_path, batches):
     cluster = Cluster(tmp_path, SETTINGS, 7)
     cluster.change(joins(on("k")))
-    orders = documents("order", 0) + documents("order", 0, shift=100)
-    batches = [documents("ship", second) + documents("ship", second + 1, shift=100) for second in (1, 3)]
-    for batch in [orders + batches[0], batches[1]][: 1 if as_table else 2]:
-        found = cluster.publish(batch, as_table)
-        assert Counter(row[4] for row in found.elements()) == {f"order{n}": 1 for n in range(30)}
+    sent = [documents("order", 0), documents("order", 0, shift=100)]
+    letters = sum((cluster.publish(batch) for batch in ([sent[0] + sent[1]] if batches == 1 else sent)), Counter())
+    pairs = cluster.publish(documents("ship", 1) + documents("ship", 2, shift=100))
+    assert {row[2] for row in letters} == {"document_differs"}
+    assert len({row[2] for row in pairs}) == pairs.total() > 30
+    outcomes = Counter(row[0] for row in letters.elements()) + Counter(row[4] for row in pairs.elements())
+    assert outcomes == {f"order{n}": 2 for n in range(30)}
+
+
+def test_in_a_table_every_revision_joins(tmp_path):
+    oracle, cluster = Oracle(SETTINGS), Cluster(tmp_path, SETTINGS, 7)
+    for each in (oracle, cluster):
+        each.change(joins(on("k")))
+    table = [one for shift in (0, 100, 200) for name in ("order", "ship") for one in documents(name, 0, shift=shift)]
+    found = cluster.publish(table + table, as_table=True)
+    assert found == oracle.publish(table[::-1])
+    assert len({row[2] for row in found}) == found.total() == 90
 
 
 def test_a_join_keeps_its_state_when_its_stream_gets_a_publisher(tmp_path):

@@ -36,6 +36,7 @@ def letters(request, tmp_path):
 
     def run(queries, *steps, **options):
         both, rows = Both(tmp_path, *queries, buckets=request.param, **options), Counter()
+        run.cluster = both.cluster
         for step in (*steps, 30):
             rows += both.publish(step) if isinstance(step, list) else both.advance(at(step))
         return sorted(row[0] for row in rows.elements() if row[2] in ("dynamic_error", "cost_limit", "state_limit"))
@@ -108,10 +109,11 @@ def test_each_derived_document_with_an_unreadable_value_is_a_letter(letters):
 
 
 @pytest.mark.parametrize("queries", [[f"{FAILING} JOIN{SHIP}"], [f"{COPY} JOIN{SHIP} PUBLISH X", SUM_OF_COPIES]])
-def test_a_duplicate_with_other_content_causes_no_letter_for_its_partner(letters, queries):
+def test_a_revision_causes_a_letter_for_its_partner_unless_it_is_refused(letters, queries):
     originals = [event(f"order {n}", 0, [20 + n], name="bill") for n in range(9)]
-    duplicates = [event(f"order {n}", 0, [n], "x") for n in range(9)]
-    assert letters([*queries, UNRELATED], originals, [*duplicates, event("ship", 1, range(9))]) == []
+    revisions = [event(f"order {n}", 0, [n], "x") for n in range(9)]
+    found = letters([*queries, UNRELATED], originals, [*revisions, event("ship", 1, range(9))])
+    assert len(found) == 9 - letters.cluster.refused_revisions
 
 
 @pytest.mark.parametrize("step", [9, [event("ship", 20, "2")]], ids=["advance", "document"])

@@ -58,7 +58,7 @@ def changed(active, action):
 
 
 def distinct(messages):
-    """Of a batch's duplicates with different content, Spark and a broker may choose different ones."""
+    """A batch without revisions of its own documents, since it would not show which of them a stream refuses."""
     seen = {}
     return [seen.setdefault((d.stream, d.document_id, d.timestamp), d) for d in map(join_runs.document, messages)]
 
@@ -82,7 +82,7 @@ def test_random_streams(tmp_path, count, make):
                 met.update(advanced=both.advance(action.time_us).total())
             elif active and action.messages:
                 conflict = [replace(random.choice(earlier), xml=random.choice(earlier).xml)] if earlier else []
-                batch = distinct([*action.messages, *conflict[: random.random() < 0.3]])
+                batch = distinct([*action.messages, *conflict[: random.random() < 0.6]])
                 if seed % 3 == 0:
                     stream, read_us = random.choice((None, "S", "T")), random.choice(made.messages).timestamp_us
                     both.report(*[InputProgress(stream, random.choice((None, read_us)))] * (random.random() < 0.6))
@@ -105,7 +105,7 @@ def test_random_tables(tmp_path, count, make):
             active = changed(active, action)
         both = Both(tmp_path, settings=JoinSettings(), buckets=1 + seed % 5)
         both.change(list(active.values()))
-        if active and (table := distinct(made.messages)):
+        if active and (table := list(map(join_runs.document, made.messages))):
             end_us = max(message.timestamp_us for message in made.messages) + 1
             given_us = (None, end_us + 3_000_000)[seed % 2]
             found = both.cluster.publish(table, as_table=True, advance_us=given_us)
@@ -115,14 +115,14 @@ def test_random_tables(tmp_path, count, make):
     assert compared > count
 
 
-def test_a_duplicate_with_other_keys_suppresses_no_absence_and_counts_in_no_total(tmp_path):
+def test_a_refused_revision_suppresses_no_absence_and_counts_in_no_total(tmp_path):
     both = Both(tmp_path, UNSHIPPED, TWICE, f"{TWICE} PUBLISH other")
     both.publish(documents("order", range(20), 0) + documents("order", range(100, 120), 1))
     both.publish(documents("ship", range(200, 220), 2))
-    conflicts = documents("order", range(20), 1) + documents("ship", range(20), 2)
-    found = both.publish(conflicts + documents("other", [0], 30))
+    revisions = documents("order", range(20), 1) + documents("ship", range(20), 2)
+    found = both.publish(revisions + documents("other", [0], 30))
     assert both.put_off == 1
-    assert Counter(row[1] for row in found) == {UNSHIPPED: 40}
+    assert {row[1] for row in found} == {UNSHIPPED, TWICE, f"{TWICE} PUBLISH other"}, "some have their original's route"
 
 
 def test_deadlines_that_were_put_off_fire_although_each_batch_has_a_conflict(tmp_path):
@@ -132,15 +132,18 @@ def test_deadlines_that_were_put_off_fire_although_each_batch_has_a_conflict(tmp
         conflicts = documents("ship", range(9), second) + documents("ship", range(9, 18), second)
         found.append(cluster.publish(documents("order", ["x"], second) + conflicts))
         assert cluster.fires_again
-    assert [[row[0] for row in rows] for rows in found] == [[], [], ["order0-0"], ["order20-0"], ["order40-0"]]
+    absences = [[row[0] for row in rows if row[2] != "document_differs"] for rows in found]
+    assert absences == [[], [], ["order0-0"], ["order20-0"], ["order40-0"]]
 
 
-def test_of_conflicting_duplicates_in_a_table_exactly_one_counts(tmp_path):
+def test_each_revision_in_a_table_has_its_own_deadline_and_answers_one(tmp_path):
     cluster = Cluster(tmp_path, JoinSettings(), 5)
     cluster.change([Subscription("j", UNSHIPPED, "xscl")])
-    ships = documents("ship", range(20), 1) + documents("ship", range(20, 40), 1)
-    found = cluster.publish(documents("order", range(40), 0) + ships, as_table=True, advance_us=at(11))
-    assert sorted(int(row[0].partition("-")[2]) % 20 for row in found) == list(range(20))
+    orders = documents("order", range(30), 0) + documents("order", range(30, 60), 0)
+    ships = documents("ship", range(10), 1) + documents("ship", range(30, 40), 1)
+    found = cluster.publish(orders + ships, as_table=True, advance_us=at(11))
+    assert Counter(row[0] for row in found.elements()) == {f"order0-{n}": 2 for n in range(10, 30)}
+    assert len({row[2] for row in found}) == 40
 
 
 def test_each_document_with_values_that_are_no_numbers_is_one_dead_letter(tmp_path):
@@ -385,9 +388,9 @@ def test_a_bucket_stores_few_suppressed_pairs(tmp_path):
 
 
 @rounds(2, 100)
-def test_a_withdrawn_duplicate_has_hidden_no_pair_of_a_burst(tmp_path, count):
+def test_a_refused_revision_has_hidden_no_pair_of_a_burst(tmp_path, count):
     for seed in range(SEED, SEED + count):
-        random, everything = Random(seed), []
+        random, everything, found = Random(seed), [], Counter()
         queries = [BURSTS.replace("#", quiet) for quiet in ("a, 2 s", "a, 4 s", random.choice(("3 s", "a, p, 3 s")))]
         both = Both(tmp_path / str(seed), *queries, buckets=2 + seed % 2)
         for first in range(0, 90, 15):
@@ -395,12 +398,12 @@ def test_a_withdrawn_duplicate_has_hidden_no_pair_of_a_burst(tmp_path, count):
             for second in range(first, first + 15):
                 for key in (0, random.randint(1, 5))[: random.choice((1, 1, 2))]:
                     batch += documents("order", [key], second, f"<n>{random.choice((0, 1, 4, 4, 6, 7))}</n>")
-            # Which of two copies in one batch counts is not defined, so the table is the oracle of the stream.
-            everything.append(batch)
-        table = both.cluster.publish([item for batch in everything for item in batch], True, at(10**6))
-        both.cluster.due = {}
-        found = [both.cluster.publish(batch) + both.cluster.advance(None) for batch in everything]
-        assert sum(found, both.cluster.advance(at(10**6))) == table != Counter(), seed
+            rows, accepted = both.cluster.publish_accepted(batch)
+            found += rows + both.cluster.advance(None)
+            everything += accepted
+        found += both.cluster.advance(at(10**6))
+        assert found == both.cluster.publish(everything, True, at(10**6)) != Counter(), seed
+        assert both.cluster.refused_revisions
 
 
 def test_a_result_that_cannot_be_made_suppresses_nothing(tmp_path):
@@ -546,7 +549,7 @@ def test_a_conflict_in_each_batch_of_a_reader_does_not_hold_it(tmp_path):
         keys = "".join(f"<id>{second}-{number}</id>" for number in range(12))
         conflict = replace(earlier[0], payload=f"<pay>{keys}</pay>")
         earlier = documents("pay", [second], second, stream="T")
-        found.append(both.cluster.publish([*earlier, conflict]).total())
+        found.append(both.cluster.publish_accepted([*earlier, conflict])[0].total())
         assert "void" in both.cluster.due
     assert found == [0, 1, 0]
 

@@ -35,7 +35,7 @@ def test_examples(database: str, tmp_path: Path) -> None:
 
     again = "('o1', 'eu', '<order><total>1001</total></order>')"
     sql(database, f"INSERT INTO sardonyx.document (document_id, stream, payload) VALUES {again}")
-    for options, distinct in (([], 1), (["--notification-ids", "with_stream"], 2)):
+    for options, distinct in (([], 2), (["--notification-ids", "without_stream"], 1)):
         done = CliRunner().invoke(
             main, ["relational", "listen", database, "--schema", "sardonyx", "--timeout", "0", *options]
         )

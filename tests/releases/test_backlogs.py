@@ -13,6 +13,7 @@ FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "backlogs"
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
+@pytest.mark.usefixtures("ids_of_released_services")
 def test_the_service_continues(kind, tmp_path, request, caplog):
     """It also keeps its open deadlines, a paused join and doubtful queries. In PostgreSQL, it stays in `public`."""
     extract(FIXTURE / f"{kind}.tar.xz", tmp_path)

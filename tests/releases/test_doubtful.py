@@ -13,7 +13,7 @@ from tests.releases.writers.index import answers
 FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "doubtful"
 RECORDED = json.loads((FIXTURE / "expected.json").read_text())["answers"]
 
-pytestmark = pytest.mark.parametrize("load", [Broker.load, recompiled])
+pytestmark = [pytest.mark.parametrize("load", [Broker.load, recompiled]), pytest.mark.usefixtures("ids_of_releases")]
 
 
 def assert_recorded_answers(broker):

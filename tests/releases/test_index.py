@@ -19,6 +19,7 @@ from tests.releases.recompiling import recompiled
 from tests.releases.writers import index as written
 from tests.releases.writers.index import AFTER, answers
 
+pytestmark = pytest.mark.usefixtures("ids_of_releases")
 FIXTURES = Path(__file__).parent / "fixtures"
 IN_FORMAT_12 = ["0.2.0", "9a070ee", "65502f1", "be2618e", "cc5db0b", "30c70b4"]
 FORMATS = {"3cc8c1a": 7, "f61aa92": 11} | dict.fromkeys(IN_FORMAT_12, 12)

@@ -84,6 +84,7 @@ def _restricted(new, old):
 
 
 @pytest.mark.parametrize("data", ["data", "restored", "moved"])
+@pytest.mark.usefixtures("ids_of_released_services")
 def test_the_service_continues(data, tmp_path, request):
     extract(FIXTURE / "service.tar.xz", tmp_path)
     for file in ("data/sardonyx.db", "backup.db"):  # retention deletes dead letters after 30 days
@@ -104,6 +105,7 @@ def test_the_service_continues(data, tmp_path, request):
         for data in ("data", "restored", "moved")
     ],
 )
+@pytest.mark.usefixtures("ids_of_released_services")
 def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeypatch):
     """With their keys, quotas, open joins, suspensions, undelivered mail, and links that were mailed before."""
 
@@ -153,6 +155,7 @@ def test_deadlines_that_wait_for_sources_fire_as_in_the_release(release, copy, t
 
 
 @pytest.mark.parametrize("data", ["data", pytest.param("restored", marks=pytest.mark.soak), "moved"])
+@pytest.mark.usefixtures("ids_of_released_services")
 def test_rules_for_invoices_and_waiting_documents_continue(data, tmp_path, request, caplog):
     """The rules keep their queries, postponed deadlines fire under their ids, and the waiting orders are joined."""
     extract(INVOICES / "service.tar.xz", tmp_path)

@@ -6,6 +6,7 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -51,6 +52,11 @@ def drop(folder: Path, name: str, content: str | bytes) -> None:
     aside = folder / f".{name}"
     aside.write_bytes(content.encode() if isinstance(content, str) else content)
     aside.rename(folder / name)
+
+
+def in_folder(folder, document):
+    """A document whose id is the path of its file within a folder, as Spark's sources name it."""
+    return replace(document, named_after=("", f"{folder}/" if folder else ""))
 
 
 def orders(folder: Path, numbers: Iterable[int]) -> None:

@@ -17,6 +17,7 @@ import pytest
 from sardonyx import BrokerSettings, Document
 from sardonyx.broker import open_broker
 from sardonyx.cli import codes
+from tests.spark.spark_support import in_folder
 from tests.support.loopback import LOG_VARIABLE
 
 MASTER = "local-cluster[2,1,1024]"
@@ -95,7 +96,7 @@ def test_real_alerts_on_a_submitted_cluster_give_the_notifications_of_a_broker(r
 
     broker, _ = open_broker(subscriptions, BrokerSettings(joins=JOINS))
     documents = [Document(str(file.relative_to(alerts)), file.read_bytes(), "alerts") for file in alerts.rglob("*.xml")]
-    report = broker.publish_many(documents, together=True)
+    report = broker.publish_many([in_folder(alerts, each) for each in documents], together=True)
     rows = pq.read_table(tmp_path / "out").to_pylist()
     found = Counter(tuple(row[name] for name in COLUMNS) for row in rows if row["error"] is None)
     assert found == Counter(tuple(getattr(item, name) for name in COLUMNS) for item in report)

@@ -11,7 +11,7 @@ from sardonyx import Broker, BrokerSettings, Document
 from sardonyx.notification_ids import notification_id
 from sardonyx.relational import Matcher, install, listen
 from sardonyx.store import Store, tables
-from tests.store.conftest import SOON, ServiceWay, Start, Way
+from tests.store.conftest import SOON, Start, Way
 from tests.support.cases.notification_ids import DOCUMENTS, EXPECTED
 from tests.support.stored_documents import insert
 
@@ -23,23 +23,20 @@ def ids(found: Any) -> list[str]:
 @pytest.mark.parametrize("rule", EXPECTED)
 @pytest.mark.parametrize("delay", [None, SOON])
 @pytest.mark.parametrize("start", ["sqlite"], indirect=True)
-def test_the_rule_of_ids(start: Start, kind: type[Way], delay: Any, rule: Any, caplog: Any) -> None:
+def test_the_rule_of_ids(start: Start, kind: type[Way], delay: Any, rule: Any) -> None:
     way = start(kind, delay, broker={"notification_ids": rule})
     way.register(("s1", "/a"))
     way.publish(*DOCUMENTS)
-    effective = rule or ("with_stream" if kind is ServiceWay else "without_stream")
-    assert ids(way.settle()) == EXPECTED[effective]
-    assert ("both have a document" in caplog.text) == (effective == "without_stream")
+    assert ids(way.settle()) == EXPECTED[rule]
 
 
-@pytest.mark.parametrize("rule", [None, "with_stream"])
-def test_the_rule_of_ids_in_sql(database: str, rule: Any, caplog: Any) -> None:
+@pytest.mark.parametrize("rule", [None, "without_stream"])
+def test_the_rule_of_ids_in_sql(database: str, rule: Any) -> None:
     with Store(database, notification_ids=rule) as store:
         store.register_many([("s1", "/a")])
         install(store)
         insert(store, DOCUMENTS)
         assert ids(each for _, each in listen(store, timeout=0)) == EXPECTED[rule]
-        assert ("both have a document" in caplog.text) == (rule is None)
         with closing(Matcher(store)) as matcher:
             assert ids(matcher.publish_many(DOCUMENTS)) == EXPECTED[rule]
 
@@ -60,11 +57,11 @@ def test_ids_that_the_service_issued_outlive_a_change_of_the_rule(start: Start) 
 def test_the_store_chooses_for_any_broker() -> None:
     broker = Broker()
     broker.register("s1", "/a")
-    with Store(notification_ids="with_stream") as store:
-        assert ids(store.publish(DOCUMENTS, broker)) == EXPECTED["with_stream"]
+    with Store(notification_ids="without_stream") as store:
+        assert ids(store.publish(DOCUMENTS, broker)) == EXPECTED["without_stream"]
 
 
-@pytest.mark.parametrize("rule", [None, "with_stream"])
+@pytest.mark.parametrize("rule", [None, "without_stream"])
 def test_a_filter_reads_what_a_join_publishes(start: Start, rule: Any) -> None:
     given = [("join", "SELECT <b/> FROM shop/a->x PUBLISH made", "xscl"), ("filter", "/b", "xpath", None, "made")]
     document = Document("1", "<a/>", "shop", datetime.now(UTC))
@@ -74,8 +71,7 @@ def test_a_filter_reads_what_a_join_publishes(start: Start, rule: Any) -> None:
     way.publish(document)
     found = way.settle()
     assert (found[1].subscription_id, found[1].stream, found[1].payload) == ("filter", "made", b"<b/>")
-    of_join, of_filter = ids(broker.publish(document))
-    assert ids(found) == [of_join if rule else notification_id("shop", of_join), of_filter]
+    assert ids(found) == ids(broker.publish(document))
 
 
 @pytest.mark.parametrize("delay", [None, SOON])

@@ -8,6 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from sardonyx import Document
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.store import Store, tables
 from sardonyx.store.documents import write_documents
 from sardonyx.store.waiting import let_wait
@@ -20,9 +21,11 @@ def test_each_document_notifies_once_and_in_order(way: Way) -> None:
     first = Document("2", "<a><b/></a>", "s")
     way.publish(first, first, Document("1", "<a>" * 1500 + "</a>" * 1500), Document("2", "<a/>", "t"))
     way.publish(first, Document("1", "<c/>"))
-    assert way.log() == ["2:all", "2:part", "1:all", "2:all"]
-    assert way.column(tables.notification.c.result) == [None, "<b/>", None, None]
-    assert way.letters() == ["document_differs"]
+    revised = [] if isinstance(way, ServiceWay) else [f"1#{fingerprint('<c/>')}:none"]
+    assert way.log() == ["2:all", "2:part", "1:all", "2:all", *revised]
+    assert way.column(tables.notification.c.result) == [None, "<b/>", None, None] + [None] * len(revised)
+    # Only the service refuses other content under a stated id. A store keeps it as a revision.
+    assert way.letters() == ["document_differs"] * isinstance(way, ServiceWay)
 
 
 def test_a_document_meets_the_subscriptions_of_its_time(way: Way) -> None:
@@ -41,8 +44,8 @@ def test_bad_input_stops_nothing_else(way: Way) -> None:
     assert sorted(way.letters()) == ["dynamic_error", "invalid_field", "not_well_formed"]
     way.publish(Document("bad", "<a>3</a>"))
     # Only the service keeps the id of a malformed document free for its repair.
-    assert ("bad:all" in way.log()) == isinstance(way, ServiceWay)
-    assert ("document_differs" in way.letters()) != isinstance(way, ServiceWay)
+    name = "bad" if isinstance(way, ServiceWay) else f"bad#{fingerprint('<a>3</a>')}"
+    assert way.log()[3:] == [f"{name}:all", f"{name}:sum"]
 
 
 def test_a_failed_transaction_leaves_nothing(way: Way) -> None:

@@ -91,12 +91,21 @@ def test_publishing_writes_all_or_nothing_once(store: Store) -> None:
     report = store.publish(documents, broker)
     assert (len(report), report.repetitions) == (2, 1)
     assert [letter.kind for letter in report.dead_letters] == ["not_well_formed"]
-    report = store.publish([Document("1", "<a/>"), Document("2", "<a><b/></a>")], broker)
+    report = store.publish([Document("1", "<a/>")], broker)
     assert (len(report), report.repetitions) == (0, 1)
-    assert [(letter.kind, "'2'" in letter.message) for letter in report.dead_letters] == [("document_differs", True)]
     first, second = store.notifications()
-    assert first[1] == second[1]
+    assert first[1].notification_id != second[1].notification_id
     assert store.notifications(after=first[0]) == [second]
+
+
+def test_other_content_under_an_id_is_a_revision(store: Store) -> None:
+    store.register_many([("all", "/*")])
+    first, second, third = (Document("1", f"<a n='{number}'/>") for number in range(3))
+    reports = [store.publish(batch, store.broker()) for batch in ([first, second, second], [third, second, first])]
+    assert [(len(each), each.repetitions, each.dead_letters) for each in reports] == [(2, 1, ()), (1, 2, ())]
+    logged = [each for _, each in store.notifications()]
+    assert [each.document_id.partition("#")[:2] for each in logged] == [("1", ""), ("1", "#"), ("1", "#")]
+    assert len({each.notification_id for each in logged}) == 3
 
 
 def test_documents_without_an_id(store: Store) -> None:

@@ -18,6 +18,8 @@ from sardonyx.store.db import schema
 migrate = schema._upgrade
 """The real migrations."""
 BACK_TO_0031 = (
+    "ALTER TABLE notification DROP COLUMN issued_id",
+    "ALTER TABLE store DROP COLUMN without_stream_up_to",
     "ALTER TABLE document DROP COLUMN is_stamped",
     "ALTER TABLE document DROP COLUMN time_form",
     "DROP TABLE sardonyx_join_period",

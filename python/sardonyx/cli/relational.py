@@ -305,7 +305,7 @@ def install(store: str | None, schema: str | None, prints: bool) -> None:
 @click.option(
     "--notification-ids",
     type=click.Choice(get_args(IdRule)),
-    help="Whether ids depend on the stream; with_stream gives those of the service.  [default: without_stream]",
+    help="Whether ids depend on the stream.  [default: with_stream]",
 )
 def listen(store: str, schema: str | None, after: str, timeout: float | None, notification_ids: IdRule | None) -> None:
     """Print the notifications of in-database matching as JSON lines, and follow new ones.

@@ -7,10 +7,11 @@ import logging
 import os
 import sys
 import threading
+import uuid
 from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, NamedTuple
 
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import Paths, Warn, find_files, path_list, read_runs, without_repeats
@@ -18,7 +19,7 @@ from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
-from sardonyx.system.contents import modification_time
+from sardonyx.system.contents import absolute_path, modification_time
 
 __all__ = ["file_documents", "modified_at", "read_documents"]
 
@@ -51,8 +52,8 @@ def read_documents(
     when it is complete. A document of a file has `modified`, and joins need to be told its time: see `Broker`.
 
     In a folder, a pattern or a list, an id begins with the file's path. For a single file it begins with `name`, by
-    default the file's name without its folder, else `-`; so give `[path]` if files of two folders may have one name.
-    Then follow `!/path` for a member of an archive, and `#0`, `#1` and so on for records.
+    default the file's name without its folder, else `-`. Then follow `!/path` for a member of an archive, and `#0`,
+    `#1` and so on for records. Two files of one name, or a file that was replaced, give different notification ids.
 
     What is missing, cannot be read or exceeds `limits` is a `DeadLetter`; matching checks well-formedness. `on_skip`
     gets a message for each member that is not XML, each file without records, and each file with text or broken markup
@@ -75,11 +76,14 @@ def read_documents(
         is_one_file = isinstance(source, bytes | bytearray | memoryview) or hasattr(source, "read")
     documents: Iterator[Document | DeadLetter]
     if is_one_file:
-        if name is None:
-            path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
-            name = os.path.basename(path) if isinstance(path, str | os.PathLike) else "-"
+        path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
+        path = os.fsdecode(path) if isinstance(path, str | os.PathLike) else None
         modified = modification_time(Path(given) if isinstance(given, str) else given)
-        documents = (_with_modified(each, modified) for each in reader.documents(given, name, stream, on_skip))
+        place = absolute_path(path) if path and modified else name or _unique_place()
+        if name is None:
+            name = "-" if path is None else os.path.basename(path)
+        origin = _Origin(modified, (name, place))
+        documents = map(origin.added_to, reader.documents(given, name, stream, on_skip))
     elif name is not None:
         raise TypeError("name is for a single file; the ids of several files are their paths")
     else:
@@ -114,26 +118,40 @@ def file_documents(
     warn: Warn,
     stop: threading.Event | None = None,
 ) -> Iterator[Document | DeadLetter]:
-    """The documents of `read_runs` as objects, each with the modification time of its file."""
+    """The documents of `read_runs` as objects, each with the modification time and the path of its file."""
     # Small files come in runs, after later names have been taken. Their ids are their names.
-    by_name: dict[str | None, datetime | None] = {}
-    latest = None
+    by_name: dict[str | None, _Origin] = {}
+    latest = _Origin(None, None)
 
     def noted() -> Iterator[str | DeadLetter]:
         nonlocal latest
         for name in names:
             if isinstance(name, str):
-                latest = by_name[name] = modified_at(name)
+                modified = modified_at(name)
+                place = absolute_path(name) if modified and name != "-" else _unique_place()
+                latest = by_name[name] = _Origin(modified, (name, place))
             yield name
 
     for each in each_document(read_runs(noted(), stream, reader, warn, stop)):
-        yield _with_modified(each, by_name.pop(each.document_id, latest))
+        yield by_name.pop(each.document_id, latest).added_to(each)
 
 
-def _with_modified(item: Document | DeadLetter, modified: datetime | None) -> Document | DeadLetter:
-    if isinstance(item, Document):  # nobody else has it yet, and a copy would take as long as reading a record
-        object.__setattr__(item, "modified", modified)
-    return item
+class _Origin(NamedTuple):
+    """The fields of `Document` that describe its file."""
+
+    modified: datetime | None
+    named_after: tuple[str, str] | None
+
+    def added_to(self, item: Document | DeadLetter) -> Document | DeadLetter:
+        if isinstance(item, Document):  # nobody else has it yet, and a copy would take as long as reading a record
+            object.__setattr__(item, "modified", self.modified)
+            object.__setattr__(item, "named_after", self.named_after)
+        return item
+
+
+def _unique_place() -> str:
+    """Stands for the path of a pipe or of bytes without a name, whose records may all be new."""
+    return uuid.uuid4().hex
 
 
 def _repaired(

@@ -6,6 +6,7 @@ So a trimmed payload can give that form, for hashing and comparing.
 
 from __future__ import annotations
 
+import hashlib
 import io
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -18,7 +19,7 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 
-__all__ = ["Origins", "Trimmed", "forms", "record_payloads", "untrimmed", "with_origins"]
+__all__ = ["Origins", "Trimmed", "fingerprint", "forms", "record_payloads", "untrimmed", "with_origins"]
 
 
 class Trimmed(bytes):
@@ -37,6 +38,16 @@ def untrimmed[Payload: bytes | str | None](payload: Payload) -> Payload | bytes:
         return payload
     doctype, element, declare = payload.origin
     return declare(doctype + element)
+
+
+def fingerprint(payload: bytes | str) -> str:
+    """A hash of a content.
+
+    >>> fingerprint("<a/>")
+    '4475262bfc728fa0'
+    """
+    data = payload.encode() if isinstance(payload, str) else untrimmed(payload)
+    return hashlib.blake2b(data, digest_size=8).hexdigest()
 
 
 def forms(payload: bytes) -> Iterator[object]:

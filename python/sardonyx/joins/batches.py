@@ -54,9 +54,6 @@ class BatchTables:
         if not (count := matches.num_rows):
             return
         rows, rule = matches["document"], self._notification_ids
-        if streams is not None and rule.warns:
-            matched = pc.unique(rows)
-            rule.observe(zip(ids.take(matched).to_pylist(), streams.take(matched).to_pylist(), strict=True))
         names, subscriptions = ids.take(rows), matches["subscription_id"].cast(pa.string())
         own = pa.nulls(count, pa.string()) if streams is None else streams.take(rows)
         columns = {

@@ -31,7 +31,6 @@ __all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "core_state", "join_i
 _FOR_OWNERS = (
     "belated_reply",
     "hot_key",
-    "same_id",
     "tie",
     "uncertain_result",
     "unfindable_name",
@@ -422,7 +421,7 @@ class JoinEngine:
     def _warn(self, warnings: Sequence[JoinWarning]) -> None:
         self._warnings.add(Counter(warnings))
         self.for_owners.update(each for each in warnings if each.kind in _FOR_OWNERS)
-        self.for_operator.update(each for each in warnings if each.kind == "conflict" or each.kind in TIME_WARNINGS)
+        self.for_operator.update(each for each in warnings if each.kind in TIME_WARNINGS)
 
 
 def _earliest(times_us: Iterable[int | None]) -> int | None:

@@ -21,7 +21,6 @@ from sardonyx.notification_objects import from_rows
 __all__ = [
     "HOT_KEY",
     "JOIN_ERRORS",
-    "SAME_ID",
     "TIME_WARNINGS",
     "UNCERTAIN_RESULT",
     "UNFINDABLE_NAME",
@@ -37,10 +36,6 @@ __all__ = [
 HOT_KEY = (
     "Many documents in its window have the same key, and each new one is compared or paired with over a hundred of "
     "them. Add an equality to the key, or shorten the window. In a chain, use NEXT if the first partner is enough"
-)
-SAME_ID = (
-    "Two documents would have made a pair, but they have the same stream and id, and such documents never pair. Unless "
-    "one is a copy of the other, give each document an id of its own, such as its whole path"
 )
 UNCERTAIN_RESULT = (
     "Another join counts that result like any document, in an absence, NEXT, QUIET or HAVING, and may therefore omit a "
@@ -60,17 +55,12 @@ _WARNINGS = {
         "absences that may be false, because a document with their key and a timestamp in their window came only after "
         "they were reported: %s, such as one of the join %r. Raise JoinSettings.grace to the delay of its publisher"
     ),
-    "conflict": (
-        "documents that joins ignored, because an earlier document with other content has the same stream, id and "
-        "timestamp: %s, such as %r. Give each event its own id"
-    ),
     "hot_key": f"joins that get slower with each document of a key: %s, such as %r. {HOT_KEY}",
     "nearly_full": (
         "times that the state of joins has become seven eighths full: %s, such as at the document %r. Until it "
         "shrinks, an absence whose reply came just before its request may not be marked as uncertain. Raise "
         "JoinSettings.state_bytes"
     ),
-    "same_id": f"joins that have skipped a pair: %s, such as %r. {SAME_ID}. This is logged once for each join",
     "tie": (
         "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. NEXT needs "
         "a later partner, so give the documents finer timestamps. Two documents that both match the left block pair at "
@@ -97,10 +87,8 @@ class JoinWarning(NamedTuple):
 
     kind: Literal[
         "belated_reply",
-        "conflict",
         "hot_key",
         "nearly_full",
-        "same_id",
         "tie",
         "time_zone_changed",
         "uncertain_result",
@@ -126,7 +114,7 @@ class WarningLog:
     def add(self, warnings: Counter[JoinWarning]) -> None:
         """Log one line for each kind of warning."""
         new = Counter({each: count for each, count in warnings.items() if each not in self._logged})
-        self._logged.update(each for each in new if each.kind in ("tie", "same_id", "hot_key"))
+        self._logged.update(each for each in new if each.kind in ("tie", "hot_key"))
         for (kind, subject), count in summarised(new).items():
             # On Spark, every task gives the warnings of extraction, and the driver logs each topic once.
             if kind in TIME_WARNINGS:

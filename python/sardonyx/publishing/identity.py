@@ -11,7 +11,7 @@ from functools import cache
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import parsed
-from sardonyx.inputs.trimmed import forms, untrimmed
+from sardonyx.inputs.trimmed import fingerprint, forms, untrimmed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.settings import Limits
@@ -115,16 +115,6 @@ def incoming(
         return document
     payload = document.payload and parsed(document.payload, limits)
     return Incoming(name, payload, stream, document.timestamp, _read_facts(payload, profile), arrival=arrival)
-
-
-def fingerprint(payload: bytes | str) -> str:
-    """A hash of a content.
-
-    >>> fingerprint("<a/>")
-    '4475262bfc728fa0'
-    """
-    data = payload.encode() if isinstance(payload, str) else untrimmed(payload)
-    return hashlib.blake2b(data, digest_size=8).hexdigest()
 
 
 def content_id(payload: bytes | str) -> str:

@@ -23,6 +23,7 @@ __all__ = ["START", "Position", "check_listening", "listen"]
 
 
 class _Row(NamedTuple):
+    number: int
     document: int | None
     document_id: str
     subscription_id: str
@@ -166,7 +167,7 @@ class _Cursor:
                 is_checked = True
                 self._report_deleted()
             self._transaction, self._number = max(self._transaction, transaction), number
-            found.append((Position(_BY_NUMBER + self._transaction, number), _Row(*fields)))
+            found.append((Position(_BY_NUMBER + self._transaction, number), _Row(number, *fields)))
         return found
 
     def _by_transaction(self, end: int) -> list[tuple[Position, _Row]]:
@@ -181,7 +182,7 @@ class _Cursor:
         )
         if rows:
             self._transaction, self._number = rows[-1][:2]
-        return [(Position(transaction, number), _Row(*fields)) for transaction, number, *fields in rows]
+        return [(Position(transaction, number), _Row(number, *fields)) for transaction, number, *fields in rows]
 
     def _report_deleted(self) -> None:
         """Warn if retention has overtaken the cursor. `START` asks only for what is left."""
@@ -198,6 +199,6 @@ class _Cursor:
 
     def _select(self, condition: str, order: str) -> Sequence[Any]:
         return self._execute(
-            f"SELECT transaction::text::bigint AS xid, number, {', '.join(_Row._fields)} "
+            f"SELECT transaction::text::bigint AS xid, {', '.join(_Row._fields)} "
             f"FROM {self._table} WHERE {condition} ORDER BY {order} LIMIT 1000"
         )

@@ -142,7 +142,7 @@ class Matcher:
         self.population.update()
         report = self.match_batch(given)
         names = [document.document_id for document in given]
-        notifications = report.notifications(names, [document.stream for document in given], self._ids)
+        notifications = report._notifications_of(given, self._ids)
         return PublishReport(tuple(notifications), tuple(report.dead_letters(names)), len(given))
 
     def explain(self, documents: Any, *, streams: Sequence[str | None] | None = None) -> list[StepReport]:

@@ -218,7 +218,6 @@ def _reported(
     for document, said in zip(documents, found, strict=True):
         name, stream = document.document_id, document.stream
         told = sorted((who, result) for who, result in said.items() if who is not None and isinstance(result, str))
-        ids.observe([(name, stream)] if told else ())
         news += [Notification(name, who, ids.make(name, who, stream), result) for who, result in told]
         letters += [letter for letter in said.values() if isinstance(letter, DeadLetter)]
     return news, letters

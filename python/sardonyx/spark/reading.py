@@ -142,7 +142,7 @@ def read(
         population = prepare(subscriptions, limits=limits, spark=spark)
         for warning in () if population is subscriptions else population.problems(with_joins=True):
             warnings.warn(warning, stacklevel=2)
-        match = Matcher(population, limits, notification_ids)._task(spark, None, typed, None)
+        match = Matcher(population, limits, notification_ids, files=files.file_ids())._task(spark, None, typed, None)
     task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
     if task.warns_in_rows:
         logging.getLogger("sardonyx").warning(

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document, Notification, join_fields
-from sardonyx.notification_ids import NotificationIds
+from sardonyx.notification_ids import NotificationIds, notification_id
 from sardonyx.store import tables
 from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.details import Details
@@ -31,6 +31,7 @@ _KEYS = 10_000
 _document, _shared, _derived = tables.document.c, tables.shared_result.c, tables.derived_document.c
 _AMONG: Any = sa.bindparam("keys", expanding=True)
 _DOCUMENTS = sa.select(_document.number, _document.stream).where(_document.number.in_(_AMONG))
+_WITHOUT_STREAM_UP_TO = sa.select(tables.store.c.without_stream_up_to)
 _DERIVED = sa.select(_derived.document_id, _derived.stream).where(_derived.document_id.in_(_AMONG))
 _SHARED = sa.select(_shared.document, _shared.notifications, _shared.result).where(_shared.document.in_(_AMONG))
 
@@ -106,17 +107,19 @@ def write_derived(connection: sa.Connection, documents: Sequence[Document], orig
 
 
 def as_notifications(connection: sa.Connection, ids: NotificationIds, rows: Sequence[Any]) -> list[Notification]:
-    """Rows of `notification` as `Store` gives them out. Unless a rule is chosen, it needs no access to documents."""
-    may_read = sa.select(sa.func.has_table_privilege("document", "SELECT"))
-    has_streams = rows and (ids.rule or connection.dialect.name == "sqlite" or connection.scalar(may_read))
-    streams = _streams(connection, rows) if has_streams else {}
+    """Rows of `notification` as `Store` gives them out. Unless a rule is chosen, a stored id stays as it is."""
+    are_computed = any(ids.is_chosen or row.notification_id is None for row in rows)
+    streams = _streams(connection, rows) if are_computed else {}
+    plain_up_to = connection.scalar(_WITHOUT_STREAM_UP_TO) if are_computed and not ids.is_chosen else None
     found = []
     for row, result in zip(rows, _results(connection, rows), strict=True):
         details = Details.of(text) if (text := getattr(row, "details", None)) else None
         stream = details.stream if details and details.is_reordered else streams.get(row.document or row.document_id)
-        own = ids.of_stored(row.notification_id, row.document_id, row.subscription_id, stream)
-        if row.document is not None and row.notification_id is None:  # else whoever made the id has observed it
-            ids.observe([(row.document_id, stream)])
+        own = row.notification_id
+        if own is None and plain_up_to and row.number <= plain_up_to:
+            own = notification_id(row.document_id, row.subscription_id)
+        elif own is None or ids.is_chosen:
+            own = ids.of_stored(own, row.document_id, row.subscription_id, stream)
         notification = Notification(row.document_id, row.subscription_id, own, result)
         if details is not None:
             notification = replace(notification, **join_fields(details))

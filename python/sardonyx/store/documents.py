@@ -187,15 +187,19 @@ def write_documents(
     if len(numbers) == len(documents):
         return numbers, {}, []
     taken = DocumentList(documents.without(numbers))
-    repeated, differing = _stored_alike(connection, taken) if len(taken) > _ARRAYS_FROM else {}, []
-    for document in taken.without(repeated):
-        known = {"stream": document.stream or "", "id": (name := document.document_id)}
+    repeated = stored_copies(connection, taken)
+    return numbers, repeated, [id_conflict(each.document_id) for each in taken.without(repeated)]
+
+
+def stored_copies(connection: sa.Connection, documents: DocumentBatch) -> dict[str, int]:
+    """By id, the numbers of the stored documents with the same stream, id and content. The ids must be distinct."""
+    found = _stored_alike(connection, documents) if len(documents) > _ARRAYS_FROM else {}
+    for document in documents.without(found):
+        known = {"stream": document.stream or "", "id": document.document_id}
         same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
         if number := next(filter(None, same), None):
-            repeated[name] = number
-        else:
-            differing.append(id_conflict(name))
-    return numbers, repeated, differing
+            found[document.document_id] = number
+    return found
 
 
 def _stored_alike(connection: sa.Connection, documents: Sequence[Document]) -> dict[str, int]:

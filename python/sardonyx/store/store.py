@@ -37,6 +37,7 @@ from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.reference_data.lookups import Declared, Lookups
 from sardonyx.store.reference_data.matcher import LookupMatcher
 from sardonyx.store.reference_data.matcher import notifications as notifications_of
+from sardonyx.store.revisions import revisions_among
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
 from sardonyx.store.unstorable import storable_notifications
 from sardonyx.store.waiting import is_overtaken, notify_overtaken
@@ -195,9 +196,11 @@ class Store(Database):
         Those that are bytes or text alone get a new id, as in `Broker.publish_many`. The arrival of each, by default
         now, is stored as `received_at`; delayed matching uses it, and retention counts from it.
 
-        A duplicate, by stream and id, changes nothing and counts in `repetitions`; if its payload differs, that is a
-        dead letter of kind `document_differs`. One whose id or stream the store cannot hold is a dead letter of kind
-        `invalid_field`. `publisher` should know the subscriptions as they are now: a `Matcher` does, and
+        A duplicate, by stream, id and payload, changes nothing and counts in `repetitions`. Other content under a
+        stored id is a revision, whose id gets `#` and a hash of the payload. A document whose id or stream the store
+        cannot hold is a dead letter of kind `invalid_field`.
+
+        `publisher` should know the subscriptions as they are now: a `Matcher` does, and
         `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself. Areas and
         `once_per` need the service; a warning is logged if a subscription has either. The log gets no notification of
         a subscription that has been removed from the store.
@@ -213,7 +216,12 @@ class Store(Database):
         with self.reading() as connection:
             version = version_of(connection)
             storable = [document for document in given if refusal(document, charset) is None]
-            unseen = set(map(key, storable)) - stored(connection, storable)
+            taken = stored(connection, storable)
+            if revised := revisions_among(connection, storable, taken):
+                given = arrived([revised.get(id(each), each) for each in given])
+                storable = [revised.get(id(each), each) for each in storable]
+                taken |= stored(connection, list(revised.values()))
+            unseen = set(map(key, storable)) - taken
             is_behind = (
                 version != self._caught_up
                 and may_drain(connection, tables.waiting_document)
@@ -342,7 +350,7 @@ class _Prematched:
             self.matches = Matches.of(publisher.publish_many(documents))
         if with_lookups:
             self._add([*documents, *self.matches.derived], with_lookups, getattr(publisher, "notification_ids", ids))
-        if ids.rule is not None:
+        if ids.is_chosen:
             streams = {each.document_id: each.stream for each in (*documents, *self.matches.derived)}
 
             def by_rule(each: Notification) -> Notification:

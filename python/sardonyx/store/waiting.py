@@ -258,7 +258,7 @@ class _Round:
             )
         self._parts = list(_parts(waiting, self._at_a_time()))
         self._matcher = matcher_of and matcher_of(self._broker, self._stored_id, self._applies)
-        self._ids = store.notification_ids if store.notification_ids.rule else self._broker.notification_ids
+        self._ids = store.notification_ids if store.notification_ids.is_chosen else self._broker.notification_ids
 
     def _at_a_time(self) -> int:
         """So few documents that what tenants' subscriptions make of them fits into memory before it is charged."""
@@ -409,7 +409,6 @@ class _Round:
             (number, name, each.subscription_id, result, self._ids.make(name, each.subscription_id, stream))
             for each, result in recipients
         ]
-        self._store.notification_ids.observe([(name, stream)] if rows and self._ids.warns else ())
         rows, unstorable = storable_rows(connection, rows)
         refused += ((number, letter) for letter in unstorable)
         received = min(document.received_at, datetime.now(UTC))

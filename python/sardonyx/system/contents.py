@@ -14,7 +14,7 @@ from tempfile import SpooledTemporaryFile
 from typing import Any, Protocol
 from uuid import UUID
 
-__all__ = ["CONTENTS", "Content", "file_name", "is_element", "modification_time", "payload_of"]
+__all__ = ["CONTENTS", "Content", "absolute_path", "file_name", "is_element", "modification_time", "payload_of"]
 
 
 class _File(Protocol):
@@ -65,6 +65,11 @@ def file_name(content: object) -> str | None:
         return os.fsdecode(content)
     name = getattr(content, "name", None) if hasattr(content, "read") else None
     return os.fsdecode(name) if isinstance(name, str | os.PathLike) and name not in ("", "<stdin>") else None
+
+
+def absolute_path(name: str) -> str:
+    """The path of a file that was given by this name."""
+    return os.path.abspath(os.path.expanduser(name))
 
 
 def modification_time(content: Any) -> datetime | None:

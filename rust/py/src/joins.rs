@@ -51,6 +51,7 @@ impl From<&Refusal> for Fields {
             Refusal::Late { .. } => "late_document",
             Refusal::Ahead { .. } => "future_timestamp",
             Refusal::OutOfRange(_) | Refusal::Ambiguous { .. } => "timestamp",
+            Refusal::Revision => "document_differs",
             Refusal::Full(_) => "state_limit",
         };
         Fields::new(kind, refusal.to_string())

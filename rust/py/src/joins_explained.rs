@@ -11,6 +11,7 @@ use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Limits};
 use sardonyx_join::Population;
 use sardonyx_join::buckets::SerialReason;
+use sardonyx_join::engine::session::digest_of;
 use sardonyx_join::explain::{Explanation, GivenDocument, RequiredDocuments, explain, required_documents};
 use sardonyx_join::extract::witnesses::Witness;
 use sardonyx_join::plan::diagnostics::outline::Outline;
@@ -46,7 +47,13 @@ pub(crate) fn explained(
     let candidates: Vec<GivenDocument<'_>> = given
         .iter()
         .zip(&documents)
-        .map(|((_, stream, id, time), document)| GivenDocument { document, stream: stream.as_deref(), id, time: *time })
+        .map(|((payload, stream, id, time), document)| GivenDocument {
+            document,
+            stream: stream.as_deref(),
+            id,
+            time: *time,
+            digest: digest_of(payload.content()),
+        })
         .collect();
     Ok((subscription.query.clone(), explain(population, subscription, &candidates)))
 }

@@ -9,7 +9,6 @@ import pytest
 import sqlalchemy as sa
 
 from sardonyx import Broker, Document, Subscription
-from sardonyx.notification_ids import notification_id
 from sardonyx.service.joins.engines import deadlines
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Delivery, Store, notifications
@@ -90,12 +89,11 @@ def test_next_waits_for_the_watermark_and_keeps_its_order(rig, tenant):
 
 @pytest.mark.parametrize("rule", [None, "with_stream"])
 @pytest.mark.parametrize("lateness", ["0 s", "5 s"])
-def test_a_next_pair_has_the_id_that_releases_issued_and_no_second_after_a_crash(rig, rule, lateness):
+def test_a_next_pair_has_the_id_of_the_library_and_no_second_after_a_crash(rig, rule, lateness):
     query = "shop/train[@id->a] NEXT{a = b, 1 h} shop/train[@id->b]"
     trains = [Document(f"t{n}", f"<train id='{n // 2}'/>", "shop", at(30 * n)) for n in range(3)]
     (broker := Broker(lateness=0)).register("watch", query, language="xscl")
-    (plain,) = [each.notification_id for each in broker.publish_many(trains)]
-    expected = notification_id("shop", plain) if (rule, lateness) == (None, "0 s") else plain
+    (expected,) = [each.notification_id for each in broker.publish_many(trains)]
     rig.start(broker={"notification_ids": rule, "joins": {"lateness": lateness}})
     rig.subscribe(query)
     for _ in range(2):

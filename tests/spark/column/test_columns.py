@@ -16,7 +16,7 @@ import pyarrow as pa
 from pyspark.sql import Observation
 from pyspark.sql import functions as sf
 
-from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
+from sardonyx import Broker, Document, Limits, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.model import to_microseconds
 from sardonyx.spark import dead_letter_rows, join, match_counts, matcher, notification_rows, prepare
@@ -259,11 +259,11 @@ def test_ids_with_the_stream_are_the_brokers(spark):
     given = [("all", "/*"), ("join", "SELECT <b/> FROM acme/a->x PUBLISH made", "xscl")]
     rows = [("7", "<a/>", stream, datetime(2026, 5, 1, tzinfo=UTC)) for stream in ("acme", "bolt", None)]
     frame, population = spark.createDataFrame(rows, "id string, xml string, s string, t timestamp"), prepare(given)
-    names, rule = {"document_id": "id", "stream": "s"}, {"notification_ids": "with_stream"}
-    matched = frame.select(matcher(population, **rule)("xml", **names).alias("matches"))
-    joined = join(frame, population, payload="xml", timestamp="t", **names, **rule)
+    names = {"document_id": "id", "stream": "s"}
+    matched = frame.select(matcher(population)("xml", **names).alias("matches"))
+    joined = join(frame, population, payload="xml", timestamp="t", **names)
     found = {row.notification_id for each in (notification_rows(matched), joined) for row in each.collect()}
-    broker = Broker(BrokerSettings(**rule))
+    broker = Broker()
     broker.register_many(given)
     assert found == {each.notification_id for each in broker.publish_many(Document(*row) for row in rows)}
     assert len(found) == 5

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from collections import Counter
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pyarrow.parquet as pq
@@ -375,8 +375,11 @@ def test_the_sink_of_a_running_pipeline_keeps_working_and_shows_each_doubt(spark
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
-def test_different_documents_with_one_id_and_timestamp_are_warned_of(spark, caplog, joins_on):
-    rows = [("card-1", f"<pay><id>1</id><n>{n}</n></pay>", "2026-05-04") for n in range(10)]
-    payments = spark.createDataFrame(rows, "key string, payload string, day string")
-    join(payments, SUBSCRIPTIONS[4:], payload="payload", document_id="key", timestamp="day", joins_on=joins_on)
-    assert "other content has the same stream, id and timestamp: 9, such as 'card-1'" in caplog.text
+def test_different_documents_with_one_id_and_timestamp_all_count(spark, joins_on):
+    rows = [("card-1", f"<pay><id>{n}</id></pay>", "2026-05-04") for n in range(10)]
+    payments = spark.createDataFrame(rows * 2, "key string, payload string, day string")
+    unbooked = [Subscription("j", "/pay[id->a] NOT FOLLOWED BY{a = b, 1 h} /booking[id->b]", "xscl")]
+    columns = {"payload": "payload", "document_id": "key", "timestamp": "day"}
+    found = join(payments, unbooked, **columns, joins_on=joins_on, until=datetime(2026, 5, 5, tzinfo=UTC)).collect()
+    assert [row.document_id for row in found] == ["card-1"] * 10
+    assert len({row.notification_id for row in found}) == 10

@@ -16,7 +16,7 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx import Broker, Document
 from tests.spark.pipeline.invoices import converted, dump, invoice, written
-from tests.spark.spark_support import drop
+from tests.spark.spark_support import drop, in_folder
 
 JAVA = """#!/bin/bash
 arguments=("$@")
@@ -68,7 +68,8 @@ def test_a_killed_executor_speculation_ctrl_c_and_a_restart_in_a_folder_and_on_s
     tables, broker = converted(local / "in", record="invoice", linked=True), Broker()
     broker.register("1", "/invoice[line]")
     documents = [Document(row["document_id"], invoice(row["number"])) for row in tables["documents"]]
-    notifications = sorted(notification.notification_id for notification in broker.publish_many(documents))
-    for root in (local, copy):
+    for root, uri in ((local, local), (copy, f"s3a://{bucket.name}")):
+        report = broker.publish_many([in_folder(f"{uri}/in", each) for each in documents])
+        notifications = sorted(each.notification_id for each in report)
         assert written(root / "tables") == written(root / "stream") == tables
         assert sorted(pq.read_table(root / "results")["notification_id"].to_pylist()) == notifications

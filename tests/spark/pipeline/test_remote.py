@@ -10,17 +10,18 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 pytest.importorskip("pyspark")
-from sardonyx import Broker, Document, Limits
+from sardonyx import Broker, Limits, read_documents
 from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.generations import clean, publish_generation
 from sardonyx.spark import PipelineSettings, match_each_batch, prepare, record_rows, run_pipeline
-from tests.spark.spark_support import configured, contents, drop
+from tests.spark.spark_support import configured, contents, drop, in_folder
 from tests.support.containers import FILES
 from tests.support.storage import lose_local_disk, mount
 
@@ -60,6 +61,7 @@ class Shop:
 
     def __init__(self, uri: str, put: Callable[[str, bytes], object], spark: dict[str, str]) -> None:
         self._put, self._broker, self._expected = put, Broker(), []
+        self._folder = f"{uri.removeprefix('file://')}/in"
         self.settings = {
             "source": {"path": f"{uri}/in", "record": "order|ship", "timestamp": "timestamp_seconds(0)"},
             "subscriptions": f"{uri}/subscriptions",
@@ -78,9 +80,10 @@ class Shop:
 
     def dump(self, name: str, element: str) -> None:
         records = [f"<{element}><sku>&sku;{number}</sku></{element}>" for number in range(300)]
-        self._put(f"in/{name}", gzip.compress(f"<all>{''.join(records)}</all>".encode()))
+        self._put(f"in/{name}", content := gzip.compress(f"<all>{''.join(records)}</all>".encode()))
         now = datetime.fromtimestamp(0, UTC)
-        documents = [Document(f"{name}#{n}", xml.replace("&sku;", "K"), timestamp=now) for n, xml in enumerate(records)]
+        found = read_documents(content, name=name, record=element, dtd='<!ENTITY sku "K">')
+        documents = [in_folder(self._folder, replace(each, timestamp=now)) for each in found]
         self._expected += [(each.notification_id, each.result) for each in self._broker.publish_many(documents)]
 
     def check(self, results: list[bytes], count: int) -> None:

@@ -16,6 +16,7 @@ from sardonyx import Broker, Document, Subscription, read_tables
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import find_files, read_runs
 from sardonyx.inputs.items import each_document
+from tests.spark.spark_support import in_folder
 
 FIELDS = {
     "number": ("/order/@n", "int"),
@@ -82,7 +83,10 @@ def expected(path, *, explode=None, record=None, subscriptions=None, shown_as=No
         broker.register_many(subscriptions)
         runs = read_runs(find_files([str(path)], print), None, FileReader(record, by_offset=True), print)
         found = (document for document in each_document(runs) if isinstance(document, Document))
-        report = broker.publish_many([Document(renamed(document.document_id), document.payload) for document in found])
+        given = shown_as or str(path)
+        folder = None if given.startswith(("/", "file:")) or "://" in given else Path.cwd()
+        documents = [in_folder(folder, Document(renamed(each.document_id), each.payload)) for each in found]
+        report = broker.publish_many(documents)
         for notification in report.notifications:
             columns = {name: getattr(notification, name) for name in ("subscription_id", "notification_id", "result")}
             notified.setdefault(notification.document_id, []).append(columns)

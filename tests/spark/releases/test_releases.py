@@ -18,7 +18,7 @@ from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from tests.releases.archives import extract
 from tests.releases.writers import spark_deadlines, spark_files, spark_pins
 from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, files_with_paths, put
-from tests.spark.spark_support import contents
+from tests.spark.spark_support import contents, in_folder
 
 FIXTURES = Path(__file__).parents[2] / "releases" / "fixtures"
 LATER = [f"<{name}><sku>{sku}</sku></{name}>" for name in ("ship", "bill") for sku in "BCD"]
@@ -45,12 +45,13 @@ def settings(folder, checkpoint="checkpoint", timestamp="modificationTime") -> P
     return PipelineSettings(source=source, **{setting: str(folder / name) for setting, name in names.items()})
 
 
-def published(broker, texts, first=0) -> Counter:
-    report = broker.publish_many(
+def published(broker, texts, first=0, folder=None) -> Counter:
+    """Without a folder, the ids are those that the release has made for files."""
+    documents = [
         Document(f"{number:02}.xml", text, timestamp=datetime.fromtimestamp(START_S + number, UTC))
         for number, text in enumerate(texts, first)
-    )
-    return rows_of(report)
+    ]
+    return rows_of(broker.publish_many(in_folder(folder / "in", each) if folder else each for each in documents))
 
 
 def rows_of(items) -> Counter:
@@ -72,7 +73,7 @@ def test_a_stream_resumes_with_its_open_joins_and_its_uncommitted_batch(spark, f
     # The uncommitted batch is pinned, so a new subscription applies from the batch after it.
     (folder / "subscriptions.jsonl").write_text(SUBSCRIPTIONS + '{"subscription_id": "new", "query": "/*"}\n')
     broker.register("new", "/*")
-    expected += published(broker, LATER, len(DOCUMENTS))
+    expected += published(broker, LATER, len(DOCUMENTS), folder)
     with pytest.raises(SettingsError, match=r"set source\.timestamp to modificationTime"):
         run_pipeline(settings(folder, timestamp=None), spark=spark)
     reports = []
@@ -85,7 +86,8 @@ def test_a_stream_resumes_with_its_open_joins_and_its_uncommitted_batch(spark, f
     put(folder / "in", 20, LATER[1])
     run_pipeline(settings(folder), spark=spark)
     plain = spark.read.option("basePath", str(folder / "out")).parquet(f"{folder}/out/batch_id=*")
-    assert rows_of(plain.where("notification_id IS NOT NULL").collect()) == expected + published(broker, LATER[1:2], 20)
+    expected += published(broker, LATER[1:2], 20, folder)
+    assert rows_of(plain.where("notification_id IS NOT NULL").collect()) == expected
 
 
 def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
@@ -106,6 +108,7 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
         ("30c70b4", "0.7.0"),
     ],
 )
+@pytest.mark.usefixtures("ids_of_releases")
 def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, release, version, joins_on):
     """First by a tick, then by documents. The results have typed fields.
 
@@ -120,6 +123,7 @@ def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_
 
 
 @pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=pytest.mark.soak)])
+@pytest.mark.usefixtures("ids_of_releases")
 def test_a_checkpoint_that_two_releases_have_written_continues(spark, tmp_path, joins_on):
     """Release 30c70b4 has continued the stream of cc5db0b, whose joins keep their layout beside a new join."""
     extract(FIXTURES / "30c70b4" / "spark" / f"upgraded-{joins_on}.tar.xz", tmp_path)
@@ -129,6 +133,7 @@ def test_a_checkpoint_that_two_releases_have_written_continues(spark, tmp_path, 
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
+@pytest.mark.usefixtures("ids_of_releases")
 def test_a_stream_with_a_table_of_subscriptions_repeats_no_alarm(spark, tmp_path, joins_on):
     """Its uncommitted batch keeps the pinned subscriptions. The documents of the last minute are then sent again."""
     fixture = FIXTURES / "30c70b4" / "pins"
@@ -138,6 +143,7 @@ def test_a_stream_with_a_table_of_subscriptions_repeats_no_alarm(spark, tmp_path
 
 @pytest.mark.parametrize("name", ["read", "linked", pytest.param("once", marks=pytest.mark.soak)])
 @pytest.mark.parametrize("release", ["49b9b82", "cc5db0b", "30c70b4"])
+@pytest.mark.usefixtures("ids_of_releases")
 def test_read_and_linked_tables_continue_with_the_ids_of_the_release(spark, tmp_path, release, name):
     """The streams repeat only their uncommitted batch, and the batch job replaces the files of the release."""
     fixture = FIXTURES / release / "files"

@@ -41,7 +41,7 @@ class Both:
         self.cluster.progress = inputs
 
     def publish(self, batch):
-        found = self.cluster.publish(batch)
+        found, batch = self.cluster.publish_accepted(batch)
         while self.cluster.fires_again:
             self.put_off += 1
             found += self.cluster.advance(None)

@@ -13,8 +13,10 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 import pyarrow as pa
+import xxhash
 
 from sardonyx import Broker, BrokerSettings, Limits, _core
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
@@ -28,6 +30,11 @@ def table_of(documents):
     rows = [(d.payload, d.document_id, d.stream, d.timestamp and to_microseconds(d.timestamp)) for d in documents]
     schema = pa.schema(dict.fromkeys(["payload", "document_id", "stream"], pa.string()) | {"timestamp": pa.int64()})
     return pa.table(list(zip(*rows, strict=True)), schema=schema)
+
+
+def by_digest(documents):
+    """In the order in which buckets take the documents with one id and timestamp. The first is the original."""
+    return sorted(documents, key=lambda one: xxhash.xxh3_64_intdigest(as_bytes(one.payload)))
 
 
 def _timed(kind, due):
@@ -77,7 +84,7 @@ class Oracle:
 
     def publish(self, documents, with_filters=False):
         given = {document.document_id for document in documents}
-        return self._counted(self.broker.publish_many(documents, together=True), given, with_filters)
+        return self._counted(self.broker.publish_many(by_digest(documents), together=True), given, with_filters)
 
     def advance(self, time_us, stream_sets=None):
         advance = partial(self.broker.joins.advance, stream_sets=stream_sets)
@@ -115,6 +122,8 @@ class Cluster:
         self.stores, self.saved, self.random = defaultdict(MapState), None, Random(buckets)
         self.due, self.arrival_us, self.progress = {}, None, ()
         self.has_arrival = True
+        self.first_payloads = {}
+        self.refused_revisions = 0
         folder.mkdir(exist_ok=True)
 
     def change(self, subscriptions):
@@ -181,9 +190,25 @@ class Cluster:
         sent = [tuple(row.values()) for batch in routed for row in batch.to_pylist()]
         self.random.shuffle(sent)
         found = self._join(task, sent, as_table)
-        if as_table and self.index.has_deadlines and (void := void_marks(self.reports)):
-            return self._join(replace(task, skipped=void), sent, as_table)
+        if as_table and (void := void_marks(self.reports)):
+            return self._join(replace(task, revisions=void), sent, as_table)
         return found
+
+    def publish_accepted(self, documents, as_table=False):
+        """The rows and the documents of a batch, without the revisions that it has refused for their other keys."""
+        found = self.publish(documents, as_table)
+        refused = Counter(row[0] for row in found.elements() if row[2] == "document_differs")
+        assert not (as_table and refused)
+        self.refused_revisions += refused.total()
+        accepted = []
+        for one in by_digest(documents):
+            first = self.first_payloads.setdefault((one.stream, one.document_id, one.timestamp), one.payload)
+            if first != one.payload and refused[one.document_id]:
+                refused[one.document_id] -= 1
+            else:
+                accepted.append(one)
+        assert not refused.total(), "only a revision is refused"
+        return Counter({row: count for row, count in found.items() if row[2] != "document_differs"}), accepted
 
     def _join(self, task, sent, as_table):
         found = defaultdict(list)

@@ -15,10 +15,12 @@ from tests.support.generators.joins import Action, Scenario, reduced
 from tests.support.oracles import join_queries
 from tests.support.oracles.join_queries import Message
 from tests.support.oracles.join_results import canonical
+from tests.support.oracles.join_time import Hold
 from tests.support.oracles.join_witnesses import Material
-from tests.support.oracles.joins import Definition, RefusedError, TooManyError
+from tests.support.oracles.joins import Definition, RefusedError, TiedError, TooManyError
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+MOST_RUNS = 10
 
 
 @dataclass
@@ -84,8 +86,21 @@ def subscribed(subscription: join_queries.Subscription, text: str) -> dict[str, 
 
 
 def expected(scenario: Scenario, material: Material | None = None, most: int = 20_000) -> Outcome:
-    """What the definition says."""
-    definition = Definition(scenario.lateness_us, material, most)
+    """What the definition says. Only a whole run shows the results that readers wait for, so it may be repeated."""
+    material = Material() if material is None else material
+    holds: set[Hold] = set()
+    for _ in range(MOST_RUNS):
+        definition = Definition(scenario.lateness_us, material, most)
+        definition.holds = holds
+        outcome = _defined(scenario, definition)
+        owed = definition.owed()
+        if owed == holds or not (holds or any(map(definition.may_be_passed, owed))):
+            return outcome
+        holds = owed
+    raise AssertionError("the holds do not settle")
+
+
+def _defined(scenario: Scenario, definition: Definition) -> Outcome:
     outcome = Outcome()
     action_of: list[int] = []
     for number, action in enumerate(scenario.actions):
@@ -218,7 +233,7 @@ def smallest(failures: Sequence[Scenario], play: Callable[[Scenario], Outcome], 
     def faulty(scenario: Scenario) -> str | None:
         try:
             return fault(scenario, expected(scenario), play)
-        except AssertionError, TooManyError, StopIteration, KeyError:
+        except AssertionError, TiedError, TooManyError, StopIteration, KeyError:
             return None  # it makes no sense any longer
 
     reports = [f"{len(failures)} scenarios differ: {[each.seed for each in failures[:20]]}"]

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from sardonyx import Broker, BrokerSettings, Document, Notification, Subscription, errors
+from sardonyx.notification_ids import notification_id
 from sardonyx.reports import PublishReport
 from sardonyx.settings import JoinSettings
 from tests.support.drivers.engine import MATCHERS
@@ -71,7 +72,9 @@ class Alone:
         for document in documents:
             matched, result, error = self.answer(document)
             if matched:
-                yield document.document_id, Notification.of(document.document_id, name, result)
+                plain = notification_id(document.document_id, name)
+                own = notification_id(document.stream, plain) if document.stream else plain
+                yield document.document_id, Notification(document.document_id, name, own, result)
             if error is not None:
                 yield document.document_id, error
 

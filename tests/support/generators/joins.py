@@ -355,8 +355,6 @@ class Maker:
             stream, name = random.choice(self.streams), f"m{number}"
             if made and self.chance(0.1):
                 name = random.choice(made).id
-                if any((stream, name, at) == one.key for one in made):
-                    continue
             made.append(Message(name, stream, at, self.document()))
         batches = []
         while made:

@@ -250,13 +250,13 @@ class Message:
     timestamp_us: int
     xml: str
     derived: bool = False
-    sources: frozenset[tuple[str | None, str, int]] = field(default=frozenset(), compare=False)
+    sources: frozenset[tuple[str | None, str, int, str]] = field(default=frozenset(), compare=False)
     """The keys of the documents with its timestamp from which it was derived, in any number of steps."""
 
     @property
-    def key(self) -> tuple[str | None, str, int]:
+    def key(self) -> tuple[str | None, str, int, str]:
         """What makes it a repetition of another one."""
-        return self.stream, self.id, self.timestamp_us
+        return self.stream, self.id, self.timestamp_us, self.xml
 
 
 def steps_of(steps: tuple[Step, ...]) -> Iterator[Step]:

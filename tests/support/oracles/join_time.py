@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from tests.support.oracles.join_queries import Block, Message, Query, Step, Subscription
 from tests.support.oracles.join_witnesses import DEFAULT_PREFIX, Paths, Tree
@@ -56,6 +57,14 @@ class Time:
         return watermark_us > due_us or (reaching and watermark_us == due_us) or self.advance_us > due_us
 
 
+class Hold(NamedTuple):
+    """A result that is not due yet. While it is owed, the watermarks of its readers stop at its timestamp."""
+
+    stream: str
+    timestamp_us: int
+    batches: range
+
+
 class Clocks:
     """The largest timestamp of each stream, and the watermarks of the stream sets of the current subscriptions."""
 
@@ -99,6 +108,14 @@ class Clocks:
     def _watermarks_of(self, stream: str | None) -> list[int]:
         return [watermark for streams, watermark in self.watermarks.items() if stream in self._read(streams)]
 
+    def _allowed(self, streams: StreamSet, holds: Sequence[Hold]) -> int:
+        owed_us = (each.timestamp_us for each in holds if self._is_downstream(streams, each.stream))
+        return min([self._current(streams), *owed_us])
+
+    def _is_downstream(self, streams: StreamSet, stream: str) -> bool:
+        sources = (own for published, own in self.publishers if published in streams)
+        return stream in streams or any(self._is_downstream(own, stream) for own in sources)
+
     def remembered_from(self, stream: str | None) -> int:
         """The timestamp from which a stream's documents are known when they come again."""
         own = self.largest.get(stream, max(self.largest.values(), default=NEVER)) - self.lateness_us
@@ -108,12 +125,12 @@ class Clocks:
         """Whether a document is before the watermark of any join that reads its stream."""
         return message.timestamp_us < max(self._watermarks_of(message.stream), default=NEVER)
 
-    def publish(self, messages: Iterable[Message]) -> Time:
+    def publish(self, messages: Iterable[Message], holds: Sequence[Hold]) -> Time:
         """Move the clocks and the watermarks, also for late documents and repetitions."""
         before = self.watermarks
         for message in messages:
             self.largest[message.stream] = max(self.largest.get(message.stream, NEVER), message.timestamp_us)
-        self.watermarks = {streams: max(known, self._current(streams)) for streams, known in before.items()}
+        self.watermarks = {streams: max(known, self._allowed(streams, holds)) for streams, known in before.items()}
         return Time(before, self.watermarks)
 
     def advance(self, time_us: int) -> Time:

@@ -5,7 +5,7 @@ has heard of, and says at the end which notifications there are and with which b
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice, product
 from typing import Any, NamedTuple
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from tests.support.oracles import totals
 from tests.support.oracles.join_queries import Group, Message, Operator, Quiet, Subscription
 from tests.support.oracles.join_results import canonical, result_of, total_result
-from tests.support.oracles.join_time import NEVER, Clocks, StreamSet, Time, stream_sets
+from tests.support.oracles.join_time import NEVER, Clocks, Hold, StreamSet, Time, stream_sets
 from tests.support.oracles.join_witnesses import Material, Plan, Row, bindings, in_time, satisfies
 
 
@@ -30,7 +30,7 @@ class TooManyError(Exception):
 
 
 class UnorderedError(TooManyError):
-    """A derived document counts in the order of its id, which is unknown here, so each order would have to be tried."""
+    """A derived document or a revision counts in the order of an id that is unknown here."""
 
 
 @dataclass(frozen=True)
@@ -94,15 +94,19 @@ class Definition:
         self.clocks = Clocks(lateness_us, self.material.tree)
         self.most = most
         self.batch = 0
-        self.seen: dict[tuple[str | None, str, int], tuple[Message, int]] = {}
+        self.seen: dict[tuple[str | None, str, int, str], tuple[Message, int]] = {}
         self.copies: dict[tuple[Message, int], int] = {}
         """For a document that a batch has accepted again, the batch that accepted it before."""
-        self.published: set[tuple[str | None, str, int]] = set()
+        self.published: set[tuple[str | None, str, int, str]] = set()
         self.accepted: list[tuple[Message, int]] = []
         self.messages: list[tuple[Message, int]] = []
         self.times: list[Time] = []
         self.registered: list[Registered] = []
+        self.derivations: list[tuple[str | None, Notification]] = []
+        """Each notification, with the stream to which it is published."""
         self.hears = False
+        self.holds: Collection[Hold] = ()
+        """The result of `owed` from an earlier run of the same documents."""
         self.minds_ties = True
         """Whether `TiedError` is raised; otherwise any of the tied results is chosen."""
 
@@ -139,7 +143,7 @@ class Definition:
             if verdicts == {True}:
                 late.append(message.id)
                 self.accepted.append((message, self.batch))  # it may still be the reply of an absence
-            elif earlier and not self._is_new_to_some(message, *earlier):
+            elif earlier and not self._is_new_to_some(earlier[1]):
                 repetitions += 1
             else:
                 late += [message.id] * (True in verdicts)
@@ -147,12 +151,12 @@ class Definition:
                     self.copies[message, self.batch] = earlier[1]
                 self.seen[message.key] = message, self.batch
                 self.accepted.append((message, self.batch))
-        self._end_batch(self.clocks.publish(messages))
+        self._end_batch(self.clocks.publish(messages, [each for each in self.holds if self.batch in each.batches]))
         return Report(late, repetitions, undecided)
 
-    def _is_new_to_some(self, message: Message, original: Message, batch: int) -> bool:
-        """Whether a document equals its original, and a subscription was registered after the batch of that."""
-        return message == original and any(each.until is None and each.since > batch for each in self.registered)
+    def _is_new_to_some(self, batch: int) -> bool:
+        """Whether a subscription was registered after the batch of a document's original."""
+        return any(each.until is None and each.since > batch for each in self.registered)
 
     def _verdicts(self, message: Message, batch: int, watermarks: Mapping[StreamSet, int]) -> set[bool]:
         """For each operator that a document has a witness for, whether the document is late."""
@@ -194,8 +198,25 @@ class Definition:
                 for one in ones
             ]
             if set(made) == set(derived):
+                self.derivations = [(each.subscription.query.publish, one) for each, ones in found for one in ones]
                 return [one for _, ones in found for one in ones]
             derived = made
+
+    def owed(self) -> set[Hold]:
+        """The published results whose documents came in an earlier batch; ask after `notifications`."""
+        arrivals = dict(reversed(self.messages))
+        return {
+            Hold(stream, one.timestamp_us, batches)
+            for stream, one in self.derivations
+            if stream is not None
+            if (batches := range(max(arrivals[each] for each in one.messages), one.batch))
+        }
+
+    def may_be_passed(self, hold: Hold) -> bool:
+        """Whether the watermark of any reader of derived streams is beyond a result while that is owed."""
+        derived = {each.subscription.query.publish for each in self.registered}
+        watermarks = (each for batch in hold.batches for each in self.times[batch].after.items())
+        return any(watermark_us > hold.timestamp_us for streams, watermark_us in watermarks if streams & derived)
 
     def late_results(self) -> list[int]:
         """The batch of each derived document that is late for a join; ask after `notifications`."""
@@ -338,7 +359,7 @@ class Reading:
         if operator.is_two_sided or not self.is_mutual(number, left, right):
             return True
         first, second = (message, left.rows[-1].message)[:: 1 if operator.is_look_back else -1]
-        if first.derived or second.derived:
+        if first.derived or second.derived or (first.id, first.stream) == (second.id, second.stream):
             raise UnorderedError
         return (first.id, first.stream or "") < (second.id, second.stream or "")
 
@@ -375,9 +396,10 @@ class Reading:
 
     def pairs(self, operator: Operator, left: Choice, partners: list[tuple[Row, int]]) -> Iterator[Choice]:
         """JOIN and FOLLOWED BY."""
-        names = {(row.message.stream, row.message.id) for row in left.rows}
+        names = {(row.message.stream, row.message.id, row.message.xml) for row in left.rows}
         for row, batch in partners:
-            if (row.message.stream, row.message.id) not in names and satisfies(operator, (*left.rows, row)):
+            is_copy = (row.message.stream, row.message.id, row.message.xml) in names
+            if not is_copy and satisfies(operator, (*left.rows, row)):
                 yield Choice((*left.rows, row), max(left.batch, batch))
 
     def next_pairs(self, operator: Operator, left: Choice, partners: list[tuple[Row, int]]) -> Iterator[Choice]:

@@ -22,13 +22,10 @@ from sardonyx.publishing.identity import (
 )
 from sardonyx.publishing.intake.policy import Policy
 from sardonyx.publishing.references import UNSTORED, References
-from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Found
+from sardonyx.store.revisions import revised_id
 
 __all__ = ["Identified", "new_documents", "not_published_whole", "with_final_ids"]
-
-_SUFFIX_BYTES = 17
-"""`#` and a fingerprint."""
 
 
 class Identified(NamedTuple):
@@ -88,11 +85,9 @@ def _known(references: References, stream: str | None, ids: Collection[str]) -> 
 def _candidates(document: Document, since: int) -> Iterator[str]:
     """The ids that a document may get, one after the other while they are taken."""
     yield (name := document.document_id)
-    has_room = len(name.encode("utf-8", "replace")) <= LONGEST_NAME - _SUFFIX_BYTES
-    stem = name if has_room else fingerprint(name)
-    yield f"{stem}#{content_of(document)}"
+    yield revised_id(name, content_of(document))
     if since:
-        yield f"{stem}#{fingerprint(untrimmed(as_bytes(document.payload)) + str(since).encode())}"
+        yield revised_id(name, fingerprint(untrimmed(as_bytes(document.payload)) + str(since).encode()))
 
 
 def _with_final_id(document: Document, name: str) -> Document:

@@ -45,10 +45,6 @@ __all__ = ["Joins"]
 
 _REBUILD_SECONDS = 0.5
 """How long a registration waits for replays, so that a small one is finished when the caller gets its answer."""
-_CONFLICT = (
-    "joins have ignored a document with the stream, id and timestamp of another that retention had deleted. The log "
-    "names the document. Give each event its own id"
-)
 
 
 class Joins:
@@ -281,7 +277,7 @@ class Joins:
         for _, engine in self._deadlines.engines():
             while engine.for_operator:
                 kind, subject = engine.for_operator.popitem()
-                text = _CONFLICT if kind == "conflict" else TIME_WARNINGS[kind] % subject
+                text = TIME_WARNINGS[kind] % subject
                 self._notices.conditions.about().event("stream-warning", text, cause=kind, logs=False)
         self._unreported.update(self._deadlines.take_warnings())
         for warning in sorted(self._unreported):

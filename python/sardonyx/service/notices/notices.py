@@ -11,7 +11,6 @@ from xml.sax.saxutils import escape, quoteattr
 
 from sardonyx.joins.output import (
     HOT_KEY,
-    SAME_ID,
     UNCERTAIN_RESULT,
     UNFINDABLE_NAME,
     UNREADABLE_VALUE,
@@ -68,7 +67,6 @@ _JOIN_WARNINGS = {
         "only after it was reported. Raise joins.grace to the delay of that document's publisher."
     ),
     "hot_key": f"The subscription {{}} is getting slow. {HOT_KEY}.",
-    "same_id": f"The subscription {{}} has skipped a pair. {SAME_ID}.",
     "tie": f"The subscription {{}} may miss documents. {TIE}",
     "uncertain_result": f"The subscription {{}} has published an uncertain result. {UNCERTAIN_RESULT}.",
     "unfindable_name": f"The subscription {{}} may miss a name in a text. {UNFINDABLE_NAME}.",

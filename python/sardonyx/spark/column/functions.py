@@ -22,7 +22,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, GivenFields, given_fields
 from sardonyx.generations import Generation
 from sardonyx.model import DeadLetter, to_microseconds
-from sardonyx.notification_ids import IdRule, NotificationIds
+from sardonyx.notification_ids import FileIds, IdRule, NotificationIds
 from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column import unanalysed
@@ -77,10 +77,16 @@ class Matcher:
     """Makes columns with the notifications of documents. `matcher` returns one. Use it on the driver."""
 
     def __init__(
-        self, population: Population, limits: Limits, notification_ids: IdRule | None = None, *, transient: bool = False
+        self,
+        population: Population,
+        limits: Limits,
+        notification_ids: IdRule | None = None,
+        *,
+        transient: bool = False,
+        files: FileIds | None = None,
     ) -> None:
         """The columns of a `transient` matcher are valid only while it is referenced; its index is then freed."""
-        self._ids = NotificationIds(notification_ids)
+        self._ids = NotificationIds(notification_ids, files)
         self._population = population
         self.index = ShippedIndex(population.generation, limits, transient=transient)
         """How the index gets to the workers."""

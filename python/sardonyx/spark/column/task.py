@@ -322,11 +322,9 @@ def notification_columns(
     """Of each match `subscription_id`, `notification_id` and, with transformations, `result` (dictionary-encoded)."""
     columns = {name: matches.column(name) for name in matches.schema.names[1:]}
     subscriptions = columns["subscription_id"] = columns["subscription_id"].dictionary_decode()
-    document_ids, streams = documents.column("document_id"), documents.column("stream")
+    document_ids = ids.identities(documents, matches["document"])
+    streams = documents.column("stream")
     has_streams = streams.null_count < len(streams)
-    if ids.warns and has_streams:
-        rows = matches.column("document").unique()
-        ids.observe(zip(document_ids.take(rows).to_pylist(), streams.take(rows).to_pylist(), strict=True))
     streams = streams.dictionary_encode() if has_streams else streams
     # In slices, because each match takes a copy of its document's id, which can be long.
     step = max(1, OUTPUT_BYTES // (pc.max(pc.binary_length(document_ids)).as_py() or 1))

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.inputs.messages import Message, MessageReader
+from sardonyx.notification_ids import DEFAULT_RULE, NotificationIds
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
 from sardonyx.publishing.writer import PipelinePublisher, Witness, open_store
@@ -151,8 +152,8 @@ class Target:
             settings_folder = resources.enter_context(tempfile.TemporaryDirectory(prefix="sardonyx-settings-"))
             settings = shared.resolve(self.local, Path(settings_folder), self.aliases)
             SettingsFence(store.engine, store.namespace, self.token).install()
-            rule = settings.broker.notification_ids  # the service's, whatever the executor's environment says
-            store.notification_ids.rule, store.notification_ids.warns = rule, rule == "without_stream"
+            # The service's rule applies, whatever the executor's environment says.
+            store.notification_ids = NotificationIds(settings.broker.notification_ids or DEFAULT_RULE)
             folder = files.enter_context(tempfile.TemporaryDirectory(prefix="sardonyx-index-"))
             if self.index is not None:
                 from sardonyx.spark.jvm.broadcast import broadcast_file

@@ -144,9 +144,7 @@ class SparkRunner:
         brokers = {"here": self._router.broker, "wanted": self._router.wanted, "population": self._population}
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
         self._join_settings = broker.joins
-        self._joins = BatchJoins(
-            self._home / "population", self._home, broker.joins, settings.limits, settings.notification_ids
-        )
+        self._joins = BatchJoins(self._home / "population", self._home, broker.joins, settings.limits)
         self._join_columns = WitnessColumns("payload", "document_id", "stream", "timestamp", "local_time")
         self._stuck_tasks = StuckTasks(self._spark)
         self._upstream = Upstream(settings, self._control.reports, self._control.sources)
@@ -464,7 +462,8 @@ class SparkRunner:
         if index.generation != generation:  # the batch is repeated
             index = ShippedIndex(generation, self.settings.limits, transient=True)
         documents = batch.mapInArrow(for_workers(task.documents), DOCUMENT_COLUMNS)
-        joined = self._joins.joined(documents, batch_id, index, self._join_columns, timing)
+        ids = self._population.notification_ids
+        joined = self._joins.joined(documents, batch_id, index, self._join_columns, timing, ids)
         rows = only_of_joins(joined).toArrow().to_pylist() if self._joins.has_rows else []
         needed = oldest_batch(self._home)
         unpin(self._home, batch_id if needed is None else needed)

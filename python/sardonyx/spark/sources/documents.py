@@ -19,6 +19,7 @@ from sardonyx.fields import Fields
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import CONTENT_HEADERS
 from sardonyx.inputs.rows import DocumentColumns, is_parquet
+from sardonyx.notification_ids import FileIds
 from sardonyx.profiles import Profile
 from sardonyx.spark.accumulators import collector
 from sardonyx.spark.column.population import local_dtd
@@ -42,7 +43,7 @@ from sardonyx.spark.sources.skipped.checks import OpenedFiles
 from sardonyx.spark.sources.storage import LocalStorage, Storage
 from sardonyx.spark.sources.table_logs import refuse_tables
 
-__all__ = ["LOCAL_TIME", "PipelineSource", "check_payload", "file_reader", "for_fields", "open_documents"]
+__all__ = ["LOCAL_TIME", "PipelineSource", "check_payload", "file_ids", "file_reader", "for_fields", "open_documents"]
 
 LOCAL_TIME = "sardonyx_local_time"
 """The column with the text of a header `timestamp` that has no zone, if the source reads that header."""
@@ -90,6 +91,16 @@ def open_documents(spark: SparkSession, settings: PipelineSettings) -> PipelineS
     if is_plain_table and (table := _parquet_source(spark, found, source, place, files)):
         return table
     return PipelineSource(in_session(spark, _documents(found, settings, place, files)), opened=opened)
+
+
+def file_ids(spark: SparkSession, source: SourceSettings) -> FileIds | None:
+    """The folder of a source whose documents are named after their files."""
+    if source.format != "binaryFile" or not source.is_of_transport("document_id"):
+        return None
+    place = source_files(spark, source)
+    if place.root is None:
+        return FileIds("")
+    return FileIds((without_authority(place.root) if place.is_local else place.root).rstrip("/") + "/")
 
 
 def _has_offsets(source: SourceSettings) -> bool:

@@ -14,6 +14,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
+from sardonyx.notification_ids import FileIds
 from sardonyx.spark.jvm.hadoop import AUTHORITY, HadoopPath, default_file_system, escaped
 from sardonyx.spark.portability import Py4JError, binary_files, is_connect
 from sardonyx.spark.sources.access import direct_storage
@@ -66,6 +67,13 @@ class GivenPaths:
         if filesystem is not None and self._is_listed_by_spark and not all(map(uri_scheme, paths)):
             raise SettingsError("Spark lists the files for a stream or for options, so give the path as a URI")
         self._storage = self._direct_storage() if filesystem is None else ArrowStorage(filesystem)
+
+    def file_ids(self) -> FileIds:
+        """How the ids of the files' documents begin, in contrast to the ids that a table states."""
+        is_whole = is_remote(self._default) or all(os.path.isabs(path) or uri_scheme(path) for path in self._paths)
+        starts = [re.split(r"[*?[{\\]", path)[0].rstrip("/") for path in self._paths]
+        prefix = os.path.commonprefix(starts)  # noqa: RUF071 (ids are compared as texts)
+        return FileIds("" if is_whole else os.path.join(os.getcwd(), ""), prefix)
 
     def map(self, source: FileSource, work: Work, schema: StructType, *, all_files: bool) -> DataFrame:
         """`FileSource.map` of the files. Raises `FileNotFoundError`, `SettingsError` and `OSError`."""

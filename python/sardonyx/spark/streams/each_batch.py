@@ -17,8 +17,8 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
 from sardonyx.fields import GivenFields, given_fields
-from sardonyx.generations import Generation, pin, pinned_arrival, unpin
-from sardonyx.notification_ids import IdRule, chosen_rule
+from sardonyx.generations import Generation, is_pinned_to_plain_ids, pin, pinned_arrival, unpin
+from sardonyx.notification_ids import FileIds, IdRule, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import given_joins, given_limits
@@ -162,6 +162,7 @@ class EachBatch:
         handler: BatchHandler,
         rule: IdRule | None = None,
         *,
+        files: FileIds | None = None,
         is_remote: bool = False,
     ) -> None:
         """With `is_remote`, Spark Connect runs a copy on its server, which leaves its status in the checkpoint."""
@@ -171,8 +172,10 @@ class EachBatch:
         self._columns = columns
         self._handler = handler
         self._rule = chosen_rule(rule)
+        self._files = files
+        self._had_plain_ids = False
         self._is_remote = is_remote
-        self._joins = StreamJoins(checkpoint, subscriptions.directory, columns, joins, subscriptions.limits, self._rule)
+        self._joins = StreamJoins(checkpoint, subscriptions.directory, columns, joins, subscriptions.limits)
         self.matcher: Matcher | None = None
         """What matched the last batch. On Spark Connect only the server knows."""
         self._problem: str | None = None
@@ -208,7 +211,7 @@ class EachBatch:
         begun = self._joins.begin(self._enter(batch, batch_id), batch_id)
         matcher = self._pin(begun.rows, batch_id)
         is_skipped = partial(self._handler.is_skipped, batch_id=batch_id)
-        with self._joins.run(begun, matcher.index, matcher._population.areas, is_skipped) as joined:
+        with self._joins.run(begun, matcher.index, matcher._population.areas, matcher._ids.rule, is_skipped) as joined:
             if joined is not None:
                 arrival_us = pinned_arrival(self.checkpoint.folder, batch_id)
                 current = MicroBatch(batch_id, batch, joined, matcher, arrival_us, started)
@@ -240,12 +243,17 @@ class EachBatch:
         generation = pin(self._followed.directory, self.checkpoint.folder, batch_id)
         # A change that only adds what is refused or left out gives the same generation, with new warnings.
         population = latest if latest.generation == generation else self._followed.population(generation)
+        has_plain_ids = is_pinned_to_plain_ids(self.checkpoint.folder, batch_id)
         if self.matcher is None or population != self.matcher._population:
             problems = population.problems(with_joins=not self._joins.is_enabled)
             for problem in (*population.warnings, *problems, *self._joins.problems(generation, batch_id)):
                 _LOG.warning(problem)
             self._log_change(generation, batch_id)
-            self.matcher = Matcher(population, self._followed.limits, self._rule, transient=True)
+        elif has_plain_ids == self._had_plain_ids:
+            return self.matcher
+        self._had_plain_ids = has_plain_ids
+        rule, files = (self._rule or "without_stream", None) if has_plain_ids else (self._rule, self._files)
+        self.matcher = Matcher(population, self._followed.limits, rule, transient=True, files=files)
         return self.matcher
 
     def _log_change(self, generation: Generation, batch_id: int) -> None:

@@ -108,7 +108,6 @@ class StreamJoins:
         columns: StreamColumns,
         options: JoinOptions,
         limits: Limits,
-        rule: IdRule | None,
     ) -> None:
         """`generations` is the directory of the generations that batches are pinned to."""
         self._checkpoint = checkpoint
@@ -121,11 +120,10 @@ class StreamJoins:
         if (settings := options.settings) is not None:
             home = checkpoint.folder
             if checkpoint.joins_on == "executors":
-                ids = NotificationIds(rule)
                 earlier = partial(pinned, generations, home)
-                self._in_buckets = BucketJoins(home, settings, limits, ids, checkpoint.allow_state_loss, earlier)
+                self._in_buckets = BucketJoins(home, settings, limits, checkpoint.allow_state_loss, earlier)
             else:
-                self._on_driver = BatchJoins(generations, home, settings, limits, rule)
+                self._on_driver = BatchJoins(generations, home, settings, limits)
             self._backlog = Backlog(settings, limits)
             self._state_advice = StateAdvice(settings.state_bytes, checkpoint.joins_on)
         self._idle: IdleTime | None = None
@@ -228,6 +226,7 @@ class StreamJoins:
         batch: BegunBatch,
         index: ShippedIndex,
         areas: SubscriptionAreas | None,
+        rule: IdRule,
         is_skipped: Callable[[DataFrame], bool],
     ) -> Iterator[Joined | None]:
         """Join a pinned batch, which stays cached inside the context. It gives None if there is nothing to write.
@@ -239,7 +238,7 @@ class StreamJoins:
         if caches:
             batch = batch._replace(rows=batch.rows.persist())  # it is read for joins and for the result
         try:
-            yield self._join(joins, batch, index, areas, is_skipped)
+            yield self._join(joins, batch, index, areas, NotificationIds(rule), is_skipped)
         finally:
             if caches:
                 batch.rows.unpersist()
@@ -261,6 +260,7 @@ class StreamJoins:
         batch: BegunBatch,
         index: ShippedIndex,
         areas: SubscriptionAreas | None,
+        ids: NotificationIds,
         is_skipped: Callable[[DataFrame], bool],
     ) -> Joined | None:
         batch_id, documents, is_tick, timing = batch
@@ -273,7 +273,7 @@ class StreamJoins:
         if isinstance(joins, BucketJoins):
             offsets = self._checkpoint.logs.offsets(batch_id)
             with described("joining documents", documents.sparkSession):
-                documents, rows = joins.run(documents, batch_id, offsets, index, timing, has_arrival=has_arrival)
+                documents, rows = joins.run(documents, batch_id, offsets, index, timing, ids, has_arrival=has_arrival)
         if is_skipped(documents):
             return None
         # A stateful operator of the user's gives rows without new input, and must run in every batch.
@@ -282,7 +282,8 @@ class StreamJoins:
             timing = timing._replace(advance_us=None)
         is_known_empty = False
         if isinstance(joins, BatchJoins):
-            rows = joins.joined(documents, batch_id, index, self._columns.for_joins(), timing, has_arrival=has_arrival)
+            columns = self._columns.for_joins()
+            rows = joins.joined(documents, batch_id, index, columns, timing, ids, has_arrival=has_arrival)
             is_known_empty = not joins.has_rows
         times = None if joins is None else joins.times
         if backlog is not None:

@@ -147,6 +147,13 @@ def _date_pins(stored: _Stored) -> None:
             pins.write_json(f"{batch_id}.json", value | {"arrival_us": time.time_ns() // 1000})
 
 
+def _keep_notification_ids(stored: _Stored) -> None:
+    """Until 0.7.0, the default rule was `without_stream`, and no id depended on the content of a file."""
+    pins = stored.home / PINS
+    for batch_id in pinned_batches(stored.home):
+        pins.write_json(f"{batch_id}.json", (pins.read_json(f"{batch_id}.json") or {}) | {"has_plain_ids": True})
+
+
 def _renew_registration(stored: _Stored) -> None:
     """Release 0.1.0 registered a checkpoint in the directory of generations by its path alone, without its files."""
     home = stored.home
@@ -340,6 +347,7 @@ _STEPS: Mapping[int, Sequence[Callable[[_Stored], None]]] = {
         _complete_record,
         _keep_joined_columns,
         _date_pins,
+        _keep_notification_ids,
         _renew_registration,
         _upgrade_join_log,
         _complete_bucket_records,

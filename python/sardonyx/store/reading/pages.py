@@ -122,8 +122,6 @@ def read_page(
     rows = _rows(connection, query, most_bytes, longest)
     details = {row.number: Details.of(row.details) for row in rows if row.details}
     documents = _documents(connection, rows, {each.document for each in details.values()}, payload_bytes)
-    if ids.rule is not None:
-        ids.observe((row.document_id, documents[row.document][0]) for row in rows if row.document in documents)
     page, used, seen = Page(), 0, set[int]()
     chosen: list[tuple[Any, str | None, _Content | None, _Content | None]] = []
     for row, result in zip(rows, _results(connection, rows), strict=True):
@@ -150,7 +148,7 @@ def read_page(
     for row, stream, result, payload in chosen:
         said = details.get(row.number)
         number = said.document if said is not None and said.document in documents else row.document
-        issued_id = ids.issued(row, stream, is_reordered=said is not None and said.is_reordered)
+        issued_id = ids.issued(row, stream)
         if said is not None and said.is_reordered and not said.is_uncertain:
             said = None  # the details only name the document
         about = (row.number, issued_id, number, row.document_id, stream, row.subscription_id)

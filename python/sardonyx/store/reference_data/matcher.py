@@ -238,7 +238,8 @@ class LookupMatcher:
 def notifications(found: Matches, document: Document, ids: NotificationIds) -> list[Notification]:
     """What a `LookupMatcher` found for a document."""
     name = document.document_id
-    return [Notification(name, each, ids.make(name, each, document.stream)) for each in found.ids[name]]
+    identity = ids.identity(document) if found.ids[name] else name
+    return [Notification(name, each, ids.make(identity, each, document.stream)) for each in found.ids[name]]
 
 
 def _reason(needs: _Needs, enrichment: Enrichment, causes: Mapping[Use, str]) -> str | None:

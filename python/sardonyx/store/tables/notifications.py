@@ -29,6 +29,7 @@ notification = Table(
     Column("notified_at", MOMENT, nullable=False, server_default=NOW),
     Column("endpoint", Text),
     Column("details", Text),
+    Column("issued_id", Text),
     UniqueConstraint("document", "notification_id"),
     Index(None, "subscription_id", "number"),
     sqlite_autoincrement=True,
@@ -42,6 +43,7 @@ when this one was made. `result` is null for filters, and where it is in `shared
 `details` is a JSON object for a notification that was made because time passed, such as an absence. Its `document`
 is null, so that it is kept even if its document is already old. An uncertain pair of `NEXT` may have both.
 The service also uses `details` to name the document of a last block that came in an earlier batch.
+`issued_id` is the id under which the service delivers the row, if no rule gives it.
 
 In PostgreSQL a transaction may commit after one with greater numbers: use `sardonyx.relational.listen` there.
 """

@@ -26,13 +26,15 @@ store = Table(
     Column("counted_subscription", NUMBER, nullable=False, server_default="0"),
     Column("notification_id_rules", Text),
     Column("is_registering", Boolean),
+    Column("without_stream_up_to", NUMBER, nullable=False, server_default="0"),
 )
 """One row: what tells this store from others, and the number of its last change.
 
 `deleted_up_to` is the highest number of a notification that was deleted with its old document; those up to
 `counted_up_to` are in the counts of their subscriptions, and those up to `counting_up_to` in the counts of
 subscriptions up to the number `counted_subscription`. `notification_id_rules` is a JSON list of `[number, rule]`: up
-to the first number the service issued ids by its default rule, and after each number by that rule. On SQLite,
+to the first number the service issued ids by its default rule, and after each number by that rule. Other readers that
+choose no rule get the ids up to the number `without_stream_up_to` by the rule `without_stream`. On SQLite,
 `is_registering` is set inside a transaction that registers or removes subscriptions, for the triggers to skip it.
 """
 

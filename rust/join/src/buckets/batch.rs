@@ -97,7 +97,7 @@ pub struct BatchSummary {
     pub documents: u64,
     pub late: u64,
     pub repetitions: u64,
-    /// The marks of duplicates that other buckets may have joined.
+    /// The marks of duplicates and revisions that other buckets may have joined.
     pub void: Vec<u64>,
     /// Tuples received.
     pub tuples: u64,

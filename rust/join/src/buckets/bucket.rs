@@ -26,7 +26,7 @@ use super::{Map, Set};
 use crate::engine::Engine;
 use crate::engine::attempts::process_document;
 use crate::engine::firing::{FiringScope, TimerRun, fire_timers};
-use crate::engine::outcome::{LateScope, Outcome, Refusal, RefusedDocument, Warning};
+use crate::engine::outcome::{LateScope, Outcome, Refusal, RefusedDocument};
 use crate::engine::publish::OutputOptions;
 use crate::engine::saved::witnesses::decode_witnesses;
 use crate::operators::quiet::UnstoredResults;
@@ -36,6 +36,7 @@ use crate::state::State;
 use crate::state::admission::{ArrivedDocument, digests_differ};
 use crate::state::partition::FIRST_NEW_SERIAL;
 use crate::state::results::failure::FailureReason;
+use crate::state::revisions::revised_id;
 use crate::state::settings::Settings;
 use crate::state::tuples::deferred::UnstoredPairs;
 use crate::time::clocks::TimeOrigin;
@@ -77,6 +78,15 @@ enum BucketStep {
     Tentative,
 }
 
+/// The first document with the identity of the last one that was not late.
+#[derive(Default)]
+struct FirstCopy {
+    identity: Vec<u8>,
+    digest: u64,
+    /// `None` if it came in an earlier batch.
+    route: Option<u64>,
+}
+
 /// One batch in progress. Call [`Bucket::next_chunk`] until it returns `None`, and then [`Bucket::finish`].
 pub struct Bucket {
     plan: Arc<PartitionPlan>,
@@ -95,10 +105,9 @@ pub struct Bucket {
     is_table: bool,
     /// The time up to which the documents of a table fire timers.
     table_end: Option<i64>,
-    /// The encoded identity and the content hash of the last document that was joined.
-    last_joined: (Vec<u8>, u64),
-    /// The encoded identity of the last document that was not late, and the digest of its first copy.
-    first_copy: (Vec<u8>, u64),
+    /// The encoded identity of the last document that was joined.
+    last_joined: Vec<u8>,
+    first_copy: FirstCopy,
     /// The records of the dates that earlier batches have stored.
     loaded_dates: Set<Vec<u8>>,
     arrival: i64,
@@ -402,7 +411,9 @@ impl Bucket {
             self.steps.push_front(BucketStep::Fire(FiringScope::Targets));
         }
         let bytes = outcome_bytes(&outcome);
-        let late = outcome.refused.extract_if(.., |refused| matches!(refused.reason, Refusal::Late { .. }));
+        let late = outcome
+            .refused
+            .extract_if(.., |refused| matches!(refused.reason, Refusal::Late { .. } | Refusal::Revision));
         chunk.unique.outcome.refused.extend(late);
         chunk.unique.outcome.warnings.append(&mut outcome.warnings);
         if entry.flags & COPIED != 0 {
@@ -472,8 +483,8 @@ impl Bucket {
     fn join(&mut self, entry: &ParcelEntry<'_>, chunk: &mut Chunk) -> Read<Outcome> {
         let (time, stream) = (self.engine.state.effective_times(entry.document.0, self.arrival).0, entry.document.1);
         let (number, id) = (chunk.ids.len() as u32, Arc::<str>::from(entry.document.2));
-        let seen = record::seen((time, stream, &id));
-        let mark = xxh3_64_with_seed(&seen, entry.content ^ self.arrival.cast_unsigned());
+        let mut seen = record::seen((time, stream, &id));
+        let mark = xxh3_64_with_seed(&seen, entry.content ^ entry.digest ^ self.arrival.cast_unsigned());
         chunk.ids.push(Some(id.clone()));
         chunk.marks.push(mark);
         let (reports, mut outcome) = (entry.flags & HOME != 0, Outcome::default());
@@ -522,27 +533,36 @@ impl Bucket {
             return Ok(outcome);
         }
         let is_remembered = time >= self.engine.state.watermarks.remembered_from(slot);
-        let stored = self.shard().sighting(&seen, None).filter(|_| is_remembered);
-        if self.first_copy.0 != seen {
-            self.first_copy = (seen.clone(), stored.map_or(digest, |stored| stored.digest));
+        let mut stored = self.shard().sighting(&seen, None).filter(|_| is_remembered);
+        let is_listed_revision = self.void.binary_search(&mark).is_ok();
+        if !is_listed_revision && self.first_copy.identity != seen {
+            self.first_copy = FirstCopy {
+                identity: seen.clone(),
+                digest: stored.map_or(digest, |stored| stored.digest),
+                route: stored.is_none().then_some(entry.route),
+            };
         }
-        let is_conflict = reports && digests_differ(self.first_copy.1, digest) && entry.sources().next().is_some();
-        if self.void.binary_search(&mark).is_ok() {
-            outcome.repetitions = 1;
-        } else if stored.is_some_and(|stored| self.engine.state.seen.is_duplicate(population, stored, &arrived)) {
+        let is_revision = is_listed_revision || digests_differ(self.first_copy.digest, digest);
+        if is_revision {
+            arrived.id = revised_id(&arrived.id, digest);
+            seen = record::seen((time, entry.document.1, &arrived.id));
+            stored = self.shard().sighting(&seen, None).filter(|_| is_remembered);
+        }
+        if stored.is_some_and(|stored| self.engine.state.seen.is_duplicate(population, stored, &arrived)) {
             outcome.repetitions = 1;
             if self.shard().sighting(&seen, Some(entry.route)).is_none() {
                 self.summary.void.push(mark);
             }
-        } else if self.last_joined.0 == seen && self.last_joined.1 != entry.content {
-            // Entries are sorted, so the same one of a batch's conflicting copies comes first in every bucket.
-            outcome.repetitions = 1;
+        } else if is_revision && !is_listed_revision && !self.follows_first_copy(entry) {
             self.summary.void.push(mark);
+            // The dead letter must not be withdrawn with the document's results.
+            chunk.marks[number as usize] = !mark;
+            outcome.refused.extend(reports.then(|| RefusedDocument::new(number, Refusal::Revision)));
         } else {
-            if let Some(stored) = stored.filter(|_| self.last_joined.0 != seen) {
+            if let Some(stored) = stored.filter(|_| self.last_joined != seen) {
                 self.engine.state.seen.insert(slot, arrived.identity(), stored);
             }
-            self.last_joined = (seen, entry.content);
+            self.last_joined = seen;
             self.shard().document_marks.admit(arrived.id.clone(), mark, entry.route, reports);
             self.shard().is_home = reports;
             outcome = self.process(entry, &mut arrived, number)?;
@@ -551,9 +571,16 @@ impl Bucket {
                 outcome.refused.extend(late);
             }
         }
-        outcome.warnings.extend(is_conflict.then_some(Warning::Conflict(arrived.id)));
         self.summary.repetitions += outcome.repetitions * u64::from(reports);
         Ok(outcome)
+    }
+
+    /// Whether all buckets that join a revision have got the first copy too, and so know that it is a revision.
+    fn follows_first_copy(&mut self, entry: &ParcelEntry<'_>) -> bool {
+        let FirstCopy { identity, route, .. } = &self.first_copy;
+        let shard = shard_of(&mut self.engine.state.partition);
+        let is_stored = || shard.sighting(identity, Some(entry.route)).is_some();
+        entry.sources().next().is_none() || route.map_or_else(is_stored, |route| route == entry.route)
     }
 
     /// Gives a document the witnesses of its entry, and passes it to the engine.
@@ -575,7 +602,6 @@ impl Bucket {
         outcome.refused.retain(
             |refused| !matches!(refused.reason, Refusal::Late { scope, .. } if scope != LateScope::DerivedStream),
         );
-        outcome.warnings.retain(|warning| !matches!(warning, Warning::Conflict(_)));
         Ok(outcome)
     }
 

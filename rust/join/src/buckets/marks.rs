@@ -2,10 +2,13 @@
 //! withdrawn.
 //!
 //! Only a document's *home* bucket, which its id chooses, is sure to recognise a duplicate. The other buckets run at
-//! the same time, and may join a duplicate that has other key values than its original, or that a new join sends to
-//! them. So each copy of a document has a *mark*, a hash that its results and tuples carry. A bucket that recognises
-//! such a duplicate declares the mark *void*. The runner drops results with a void mark before anybody reads them, and
-//! tuples and notes before the next batch.
+//! the same time, and may join a duplicate that a new join sends to them. So each copy of a document has a *mark*, a
+//! hash that its results and tuples carry. A bucket that recognises such a duplicate declares the mark *void*. The
+//! runner drops results with a void mark before anybody reads them, and tuples and notes before the next batch.
+//!
+//! A revision (`state/revisions.rs`) with other key values than its original is void too, because the buckets that lack
+//! the original would give it the same notification ids. A table is then joined again, and all buckets take the void
+//! marks as revisions. A stream cannot repeat its batch, so there the revision is a dead letter.
 
 use super::Map;
 use super::alarms::failure_id;

@@ -23,7 +23,7 @@ use crate::time::MOMENTS;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64_with_seed, xxh3_128};
 
 /// The kinds of note. Their numbers stand where a tuple has the name of its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +71,8 @@ const SINCE: u64 = 0;
 const LATE: u64 = 1;
 /// A reserved operand name, whose empty cell marks the tuple as uncertain.
 const UNCERTAIN: u64 = 2;
+/// A reserved operand name, whose empty cells have the short digests of the roots' documents in place of a binding.
+const DIGEST: u64 = 3;
 /// A binding has the name of its pattern node, its parent and its document node.
 const BINDING_BYTES: usize = 16;
 
@@ -216,11 +218,16 @@ pub(super) fn time(record: &[u8]) -> Read<i64> {
     Ok(latest)
 }
 
-/// The timestamp and [`name_hash`] of a tuple's document; `None` for a note or a partial match.
+/// Tells apart the documents with one timestamp, also a document and its revisions.
+pub(super) fn document_key((time, stream, id): IdentityRef<'_>) -> (i64, u64) {
+    (time, xxh3_64_with_seed(id.as_bytes(), name_hash(stream, id)))
+}
+
+/// The [`document_key`] of a tuple's document; `None` for a note or a partial match.
 pub(super) fn single_document(record: &[u8]) -> Option<(i64, u64)> {
     let mut reader = is_tuple(record).then(|| Reader::new(&record[24..]))?;
-    let (root_count, (time, stream, id)) = (reader.read_u32().ok()?, read_identity(&mut reader).ok()?);
-    (root_count == 1).then(|| (time, name_hash(stream, id)))
+    let (root_count, document) = (reader.read_u32().ok()?, read_identity(&mut reader).ok()?);
+    (root_count == 1).then(|| document_key(document))
 }
 
 fn skip_root(reader: &mut Reader<'_>) -> Read<()> {
@@ -257,7 +264,7 @@ pub(crate) fn cells(record: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
         let (name, _binding) = (reader.read_u64().ok()?, reader.read_u32().ok()?);
         Some((name, reader.block().ok()?))
     });
-    all.filter(|(name, _)| ![SINCE, LATE, UNCERTAIN].contains(name))
+    all.filter(|(name, _)| ![SINCE, LATE, UNCERTAIN, DIGEST].contains(name))
 }
 
 /// Returns the name of the pattern node of each binding of a tuple.
@@ -351,6 +358,9 @@ pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State,
         writer.block(&[]);
     }
     for (position, root) in (0..).zip(&tuple.roots) {
+        writer.write_u64(DIGEST);
+        writer.write_u32(state.documents[root.document].short_digest);
+        writer.block(&[]);
         if let Some(sets) = state.late_documents.get(&root.document) {
             writer.write_u64(LATE);
             writer.write_u32(position);
@@ -399,12 +409,15 @@ pub(crate) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
         Ok(Binding { pattern_node, parent: reader.read_u32()?, node: reader.read_u32()? })
     })?;
     let (mut cells, mut since, mut is_uncertain) = (Vec::with_capacity(1), 0, false);
+    let mut short_digests = SmallVec::<u32, 2>::new();
     while !reader.is_empty() {
         let (name, binding, key) = (reader.read_u64()?, reader.read_u32()?, reader.block()?);
         if name == SINCE {
             since = Reader::new(key).read_u64()?;
         } else if name == UNCERTAIN {
             is_uncertain = true;
+        } else if name == DIGEST {
+            short_digests.push(binding);
         } else if name == LATE {
             if let Some((.., late_sets)) = stored_roots.get_mut(binding as usize) {
                 late_sets.extend(key.as_chunks().0.iter().copied().map(u64::from_le_bytes));
@@ -419,7 +432,10 @@ pub(crate) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
         let document = state.find_or_add_document(stream, id, time, &late_sets);
         BlockRoot { document, root, text, name_hash: name_hash(stream, id) }
     });
-    let roots = roots.collect();
+    let roots: SmallVec<BlockRoot, 1> = roots.collect();
+    for (root, short_digest) in roots.iter().zip(short_digests) {
+        state.documents[root.document].short_digest = short_digest;
+    }
     let tuple = Tuple { since, ..state.restored_tuple(population, source, version, latest, roots, bindings, cells) };
     state.uncertain.extend(is_uncertain.then_some(tuple.serial));
     Ok(tuple)

@@ -48,13 +48,13 @@ const MAX_ROUTED_BYTES: usize = 16 << 20;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ParcelEntry<'p> {
     pub(super) document: IdentityRef<'p>,
+    /// A hash of the document itself.
+    pub(super) digest: u64,
     /// A hash of the witnesses that all buckets get.
     pub(super) content: u64,
     /// A hash of the numbers of those buckets.
     pub(super) route: u64,
     pub(super) witnesses: &'p [u8],
-    /// A hash of the document itself.
-    pub(super) digest: u64,
     /// The sources of all the document's witnesses as little-endian numbers, so that all buckets agree on its lateness.
     /// A clock has stream sets instead.
     sources: &'p [u8],

@@ -350,11 +350,13 @@ impl Shard {
         if population.watch_plan(reply.source).is_none_or(|watch_plan| watch_plan.request_streams.is_empty()) {
             return;
         }
+        let entry = &state.documents[reply.roots[0].document];
+        let document = record::document_key((reply.time, entry.stream.as_deref(), &entry.id));
         let keys = self.deadline_keys(&(reply, &state.values)).map(|key| key.map(|_| index_key(key, DEADLINE_ROLE)));
         let wide_twins = self.has_wide[DEADLINE_ROLE].then(|| Some(index_key(None, DEADLINE_ROLE)));
         for key in keys.chain(wide_twins).filter(|key| key.is_none_or(|key| !self.fetched.contains(&key))) {
             let by_document = self.possible_twins.entry(key).or_insert_with(|| tuples_by_document(&self.segments, key));
-            found.extend(by_document.remove(&(reply.time, reply.roots[0].name_hash)).into_iter().flatten());
+            found.extend(by_document.remove(&document).into_iter().flatten());
         }
     }
 

@@ -29,10 +29,10 @@ use crate::state::StateFull;
 use crate::state::admission::{Admission, ArrivedDocument, UNKNOWN_CONTENT};
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::notification::Notification;
+use crate::state::revisions::revised_id;
 use crate::state::settings::Settings;
 use crate::state::uncertainty::inherited::document_carrier;
 use crate::state::uncertainty::missed::KeyDigests;
-use crate::state::uncertainty::ties::Obstacle;
 use crate::time::forms::TimeForm;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
@@ -221,11 +221,8 @@ fn run_attempts(
                 engine.state.record_missing_results(population, &outcome.failures, time);
             }
             engine.commit(population);
-            for id in engine.state.ties.take_subscriptions(Obstacle::Tie, population) {
+            for id in engine.state.ties.take_subscriptions(population) {
                 outcome.warnings.push(Warning::Tie(id));
-            }
-            for id in engine.state.ties.take_subscriptions(Obstacle::SameId, population) {
-                outcome.warnings.push(Warning::SameId(id));
             }
             if !engine.state.slow_searches.unreported.is_empty() {
                 let slow = engine.state.slow_searches.take_subscriptions(population);
@@ -334,10 +331,13 @@ impl Attempt<'_> {
         let (population, first_serial) = (self.population, self.engine.state.last_serial + 1);
         let admission = self.engine.state.admit(population, arrived);
         let (is_joined, is_missed) = match admission {
-            Admission::Duplicate { is_conflict } => {
+            Admission::Duplicate => {
                 self.outcome.repetitions += 1;
-                self.outcome.warnings.extend(is_conflict.then(|| Warning::Conflict(arrived.id.clone())));
                 return false;
+            }
+            Admission::Revision => {
+                let id = revised_id(&arrived.id, arrived.digest);
+                return self.join_document(&ArrivedDocument { id, ..arrived.clone() }, is_derived);
             }
             Admission::Late => {
                 let has_room = self.engine.has_room(population, &arrived.id, &arrived.witnesses);

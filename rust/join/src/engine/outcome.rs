@@ -58,12 +58,8 @@ impl Refusal {
 /// Something that the user should know, although the answers follow the rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// The document with this id has the stream, id and timestamp of an earlier document, but other content.
-    Conflict(Arc<str>),
     /// Equal timestamps have prevented a pair of the subscription with this id, or decided a step of its chain.
     Tie(Arc<str>),
-    /// The subscription with this id has skipped a pair only because two different documents have one stream and id.
-    SameId(Arc<str>),
     /// The work of the subscription with this id grows with the documents of a hot key.
     HotKey(Arc<str>),
     /// A possible reply has come after an advance had reported its absence to the subscription with this id.
@@ -97,6 +93,11 @@ pub enum Refusal {
     OutOfRange(i64),
     #[error("{}", ambiguity.message(*time))]
     Ambiguous { time: i64, ambiguity: Ambiguity },
+    #[error(
+        "an earlier document has the same stream, id and timestamp, but other join keys: the document joins nothing. \
+         Give each document an id of its own, or run the stream's joins on the driver"
+    )]
+    Revision,
     #[error(transparent)]
     Full(#[from] StateFull),
 }

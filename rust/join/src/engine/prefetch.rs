@@ -90,7 +90,13 @@ fn prefetch_expiring(engine: &Engine, stream: Option<&str>, watermark: i64) {
     let slots = state.watermarks.slots_with_paths(state.watermarks.slot(stream.map(Origin::Stream)));
     let queues = slots.filter_map(|slot| state.expiry.queues.get(slot));
     let ids = stage(queues.flat_map(|queue| queue.due(move |(until, ..)| *until < watermark)).map(|(_, id, _)| *id));
-    prefetch_tuples(engine, &ids);
+    prefetch_removal(engine, &ids);
+}
+
+/// Loads everything that removing the tuples reads or changes.
+fn prefetch_removal(engine: &Engine, ids: &[TupleId]) {
+    let state = &engine.state;
+    prefetch_tuples(engine, ids);
     // The last posting of each value moves into the gap, which changes the cells of its tuple.
     let tuples = || ids.iter().filter_map(|id| state.tuples.get(*id));
     let cells = tuples().flat_map(|tuple| &tuple.cells).filter(|cell| cell.posting != NOT_POSTED);
@@ -116,7 +122,7 @@ fn prefetch_due(engine: &Engine, watermark: i64, is_plan_large: bool) {
         }
     }
     let tuples = watches.prefetch_watches(&watch_ids);
-    prefetch_tuples(engine, &tuples);
+    prefetch_removal(engine, &tuples);
     let groupings = engine.totals.prefetch_firing(&series);
     if let Some((_, set)) = sets.first().filter(|_| !series.is_empty()) {
         engine.totals.prefetch_trimmed(*set, watermark, PREFETCH_DOCUMENTS);

@@ -67,7 +67,8 @@ pub(crate) fn publish(
         batch.iter().flat_map(|document| document.witnesses.root_paths.iter().map(|path| (document.stream, *path))),
     );
     let batch = screen(population, &mut engine.state, batch, outcome);
-    // Sorting makes the answer independent of the order within the batch.
+    // Sorting makes the answer independent of the order within the batch. It is stable, so that the same document is
+    // the original of its revisions whatever the batches are.
     batch.sort_by(|a, b| (a.time, a.stream, a.id).cmp(&(b.time, b.stream, b.id)));
     // The largest clock, with the `number` and `now` of its document.
     let mut latest: Option<(i64, u32, i64)> = None;

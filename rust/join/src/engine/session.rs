@@ -129,7 +129,7 @@ fn event_time(given: &InputDocument<'_>, declared: Option<EventTime>, zone: Opti
 }
 
 /// Hashes the content. The result is never zero, which stands for unknown content.
-fn digest_of(content: Content<'_>) -> u64 {
+pub fn digest_of(content: Content<'_>) -> u64 {
     let bytes = match content {
         Content::Bytes(bytes) => bytes,
         Content::Text(text) => text.as_bytes(),

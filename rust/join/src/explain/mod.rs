@@ -33,6 +33,8 @@ pub struct GivenDocument<'d> {
     pub stream: Option<&'d str>,
     pub id: &'d str,
     pub time: i64,
+    /// A hash of the content, from `digest_of`.
+    pub digest: u64,
 }
 
 /// One requirement of the join, and whether the documents meet it.
@@ -290,11 +292,15 @@ impl Explainer<'_, '_> {
         Line::new(0, text, is_in_time(key, gap), format!("{wanted}; t2 - t1 = {}", format_duration(gap)))
     }
 
-    /// Returns a line if the right document of `JOIN` or `FOLLOWED BY` has the stream and id of a left document.
+    /// Returns a line if the right document of `JOIN` or `FOLLOWED BY` is a copy of a left document.
     fn same_document_line(&self, step: usize) -> Option<Line> {
         let right = self.documents.get(step + 1).filter(|_| !self.query(step).key.has_deadlines())?;
-        self.documents[..=step].iter().find(|left| (left.stream, left.id) == (right.stream, right.id))?;
-        let reason = format!("both are {:?}, and documents with the same stream and id never join", right.id);
+        let identity = (right.stream, right.id, right.digest);
+        self.documents[..=step].iter().find(|left| (left.stream, left.id, left.digest) == identity)?;
+        let reason = format!(
+            "both are {:?}, with the same stream and content, and a document never pairs with itself",
+            right.id
+        );
         Some(Line::new(1, "different documents".to_owned(), false, reason))
     }
 

@@ -11,8 +11,8 @@ use crate::engine::publish::{ExtractedDocument, OutputOptions, publish};
 use crate::operators::totals::inspect::TotalChange;
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
-use crate::state::admission::UNKNOWN_CONTENT;
 use crate::state::results::failure::Failure;
+use crate::state::revisions::given_id;
 use crate::state::settings::Settings;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documen
         is_undated: false,
         arrival: i64::MAX,
         now: given.document.now(),
-        digest: UNKNOWN_CONTENT,
+        digest: given.digest,
         witnesses,
     });
     let output = OutputOptions { counts_only: false, output_bytes: u64::MAX };
@@ -69,7 +69,7 @@ pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documen
     let time = if last.kind == OperatorKind::Absence { latest.saturating_add(last.window) } else { latest };
     let is_joined = outcome.notifications.iter().any(|(_, notification)| {
         let ids = required.iter().map(|document| document.id);
-        notification.content.time == time && notification.content.documents.iter().map(|id| &**id).eq(ids)
+        notification.content.time == time && notification.content.documents.iter().map(|id| given_id(id)).eq(ids)
     });
     Trial { is_joined, changes: Vec::new(), failures: outcome.failures }
 }

@@ -1,9 +1,9 @@
 //! Decides whether a document is joined, or is late or a duplicate.
 //!
 //! Lateness is decided for each stream set, so a document can be late for some joins and in time for others. Its tuples
-//! are then stored, and the joins for which it was late skip them. A duplicate has the timestamp, stream and id of an
-//! earlier document. If a join was registered in between, the copy is joined after all, and its tuples are visible only
-//! to the subscriptions that did not get the original.
+//! are then stored, and the joins for which it was late skip them. A duplicate has the timestamp, stream, id and content
+//! of an earlier document. If a join was registered in between, the copy is joined after all, and its tuples are visible
+//! only to the subscriptions that did not get the original.
 
 use super::State;
 use super::tuples::tuple::Tuple;
@@ -51,11 +51,12 @@ pub(crate) struct Lateness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     /// The document is new to the subscriptions from version `since` on, and not late for all of its joins.
-    Fresh { since: u64 },
-    Duplicate {
-        /// Whether the earlier document had other content.
-        is_conflict: bool,
+    Fresh {
+        since: u64,
     },
+    Duplicate,
+    /// An earlier document with this identity had other content, so this one needs another id (`revisions.rs`).
+    Revision,
     /// The document is late for all of its joins.
     Late,
 }
@@ -92,15 +93,14 @@ impl SeenInStream {
 }
 
 impl SeenDocuments {
-    /// Whether all joins ignore a document that was seen before. They do so if its content differs, because operators
-    /// rely on an older subscription knowing everything that a newer subscription knows.
+    /// Whether all joins have got a document that was seen before.
     pub(crate) fn is_duplicate(
         &mut self,
         population: &Population,
         earlier: Sighting,
         arrived: &ArrivedDocument<'_>,
     ) -> bool {
-        if earlier.version >= arrived.version || digests_differ(earlier.digest, arrived.digest) {
+        if earlier.version >= arrived.version {
             return true;
         }
         self.newest_since.take_if(|(version, _)| *version != population.version());
@@ -233,10 +233,12 @@ impl State {
             && arrived.time >= self.watermarks.remembered_from(arrived.slot)
             && let Some(earlier) = seen.get(&arrived.identity()).copied()
         {
+            if digests_differ(earlier.digest, arrived.digest) {
+                return Admission::Revision;
+            }
             if self.seen.is_duplicate(population, earlier, arrived) {
                 self.counters.repetitions += 1;
-                let is_conflict = !arrived.witnesses.is_empty() && digests_differ(earlier.digest, arrived.digest);
-                return Admission::Duplicate { is_conflict };
+                return Admission::Duplicate;
             }
             since = earlier.version + 1;
         }
@@ -266,7 +268,7 @@ impl State {
 }
 
 /// An extracted document whose timestamp and lateness have been determined, ready for the operators.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ArrivedDocument<'a> {
     pub(crate) stream: Option<Arc<str>>,
     pub(crate) id: Arc<str>,

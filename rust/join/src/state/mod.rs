@@ -8,6 +8,7 @@ pub(crate) mod hot_keys;
 pub(crate) mod lineage;
 pub(crate) mod partition;
 pub mod results;
+pub mod revisions;
 pub(crate) mod screening;
 pub mod settings;
 pub(crate) mod tuples;

@@ -123,7 +123,7 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     /// `values` has the keys of a quiet period, as one verbatim value.
     fn owns_quiet_key(&self, query: QueryId, values: &str) -> bool;
 
-    /// Whether there is only one batch. It is run again without its duplicates, so no result is withdrawn.
+    /// Whether there is only one batch. It is run again if it has void marks, so no result is withdrawn.
     fn is_table(&self) -> bool;
 
     /// Whether results with this document may be withdrawn after the batch. The id must be the state's own copy.

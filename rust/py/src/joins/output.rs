@@ -15,6 +15,7 @@ use pyo3::types::PyDict;
 use sardonyx_join::engine::outcome::{Outcome, Warning};
 use sardonyx_join::state::results::notification::{Notification, NotificationContent, NotificationKind, hexadecimal};
 use sardonyx_join::state::results::query_result::Uncertainty;
+use sardonyx_join::state::revisions::given_id;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ fn error_table(outcome: &Outcome, errors: ErrorTable) -> Result<RecordBatch, Arr
     let others = std::iter::repeat_n(None, table.num_rows() - outcome.refused.len() - outcome.failures.len());
     let of_refusals = outcome.refused.iter().map(|refused| refused.document_id.as_deref());
     let of_failures = outcome.failures.iter().map(|failure| failure.document_id.as_deref());
-    let ids: StringArray = others.chain(of_refusals).chain(of_failures).collect();
+    let ids: StringArray = others.chain(of_refusals).chain(of_failures).map(|id| id.map(given_id)).collect();
     let fields = table.schema_ref().fields().iter().zip(table.columns());
     let columns = fields.map(|(field, column)| (field.name().as_str(), column.clone(), field.is_nullable()));
     RecordBatch::try_from_iter_with_nullable(columns.chain([("document_id", Arc::new(ids) as ArrayRef, true)]))
@@ -65,13 +66,11 @@ pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_,
 /// The kind and the subject of each warning.
 pub(super) fn named_warnings(warnings: &[Warning]) -> Vec<(&'static str, &str)> {
     let named = warnings.iter().map(|warning| match warning {
-        Warning::Conflict(document_id) => ("conflict", &**document_id),
         Warning::NearlyFull(document_id) => ("nearly_full", &**document_id),
         Warning::UnreadableValue(subscription_id) => ("unreadable_value", &**subscription_id),
         Warning::BelatedReply(subscription_id) => ("belated_reply", &**subscription_id),
         Warning::UncertainResult(subscription_id) => ("uncertain_result", &**subscription_id),
         Warning::HotKey(subscription_id) => ("hot_key", &**subscription_id),
-        Warning::SameId(subscription_id) => ("same_id", &**subscription_id),
         Warning::Tie(subscription_id) => ("tie", &**subscription_id),
         Warning::UnfindableName(subscription_id) => ("unfindable_name", &**subscription_id),
     });
@@ -88,7 +87,7 @@ fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
     for (_, Notification { subscription_id, notification_id, content, .. }) in &outcome.notifications {
         subscriptions.append_value(subscription_id);
         names.append_value(hexadecimal(notification_id));
-        content.documents.iter().for_each(|id| ids.values().append_value(id));
+        content.documents.iter().for_each(|id| ids.values().append_value(given_id(id)));
         ids.append(true);
         nodes.values().append_slice(&content.nodes);
         nodes.append(true);

@@ -9,6 +9,7 @@ use pyo3::types::PyDict;
 use sardonyx_join::engine::firing::{FiringScope, TimerRun};
 use sardonyx_join::engine::publish::OutputOptions;
 use sardonyx_join::engine::session::StreamSetStatus;
+use sardonyx_join::state::revisions::given_id;
 use sardonyx_join::time::holds::Progress;
 use std::sync::Arc;
 
@@ -75,7 +76,8 @@ impl JoinState {
 
     pub(super) fn pending_of(&self, py: Python<'_>, index: &Index, id: &str, limit: usize) -> PyResult<Pending> {
         let (count, first) = work(py, || Ok(self.session.pending(index.subscriptions().joins(), id, limit)))?;
-        let first = first.into_iter().map(|one| (one.documents.iter().map(ToString::to_string).collect(), one.due));
+        let first =
+            first.into_iter().map(|one| (one.documents.iter().map(|id| given_id(id).to_owned()).collect(), one.due));
         Ok((count, first.collect()))
     }
 }

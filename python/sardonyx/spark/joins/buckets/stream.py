@@ -76,7 +76,6 @@ class BucketJoins:
         checkpoint: Folder,
         settings: JoinSettings,
         limits: Limits,
-        ids: NotificationIds,
         allow_state_loss: bool,
         pinned: Callable[[int], Generation | None],
     ) -> None:
@@ -84,7 +83,6 @@ class BucketJoins:
         self._log = BatchLog(checkpoint, core, allow_state_loss, pinned)
         self._warnings = WarningLog()
         self._times = EventTimes(checkpoint)
-        self._ids = ids
         self._repairs: list[Broadcast[bytes]] = []
         self._slot = Slot()
         self._plan: tuple[str, Broadcast[bytes]] | None = None
@@ -140,6 +138,7 @@ class BucketJoins:
         offsets: bytes | None,
         index: ShippedIndex,
         timing: Timing,
+        ids: NotificationIds,
         *,
         has_arrival: bool,
     ) -> tuple[DataFrame, DataFrame | None]:
@@ -156,7 +155,7 @@ class BucketJoins:
             )
             progress, advance_us, advances, _ = Timing.of_logged(record)
             task = BucketTask(
-                witnesses, record["buckets"], self._ids, *self._plan, advance_us=advance_us,
+                witnesses, record["buckets"], ids, *self._plan, advance_us=advance_us,
                 progress=tuple(progress), advances=tuple(advances),
             )  # fmt: skip
             task = self._with_repairs(spark, batch_id, task, record["due"])
@@ -173,7 +172,7 @@ class BucketJoins:
             self.state_bytes = max(report["counts"]["join_state_bytes"] for report in reports)
         if has_void_deadlines(reports):
             _LOG.warning(
-                "batch %s repeats a document with other content or keys, so its deadlines fire with the next batch",
+                "batch %s repeats a document with other keys, so its deadlines fire with the next batch",
                 batch_id,
             )
         self._warnings.add(warnings_of(reports))

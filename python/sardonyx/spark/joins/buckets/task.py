@@ -94,8 +94,8 @@ class BucketTask:
     """Segments from `carry`, for the serial bucket."""
     advance_us: int | None = None
     """What is due before this time fires after the documents. A table's default includes its largest timestamp."""
-    skipped: bytes = b""
-    """The void marks that a first pass over a table has found."""
+    revisions: bytes = b""
+    """The void marks of a first pass over a table. They belong to revisions that only some buckets recognised."""
     progress: tuple[InputProgress, ...] = ()
     """The inputs of a stream that are not caught up after this batch."""
     advances: tuple[Advance, ...] = ()
@@ -151,7 +151,7 @@ class BucketTask:
         number, lateness_us = labels(self.buckets).index(label), self.witnesses.state["lateness_us"]
         if not len(parcels) and not has_tick:  # otherwise all buckets run
             return
-        void = self.skipped if self.void is None else self.void.value
+        void = self.revisions if self.void is None else self.void.value
         if state is not None and void:
             state.discard(plan, label == SERIAL, void, lateness_us)
         if state is not None and label == SERIAL:

@@ -10,7 +10,7 @@ from pathlib import Path
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
-from sardonyx.notification_ids import IdRule, NotificationIds
+from sardonyx.notification_ids import DEFAULT_RULE, IdRule, NotificationIds
 from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.catalog import Catalog
@@ -50,8 +50,7 @@ def open_store(
             "this role may not read the store's tables sardonyx_*; grant it the same privileges on these tables as on "
             "the others"
         )
-    store.notification_ids = ids = NotificationIds(notification_ids)
-    ids.warns = ids.rule == "without_stream"
+    store.notification_ids = NotificationIds(notification_ids)
     return store
 
 
@@ -60,7 +59,7 @@ def start_id_rule(store: Store, *, records: bool) -> bool:
     ids = store.notification_ids
     with store.reading() as connection:
         history = json.loads(connection.scalar(sa.select(tables.store.c.notification_id_rules)) or "[]")
-        if is_new := bool(ids.rule != (history[-1][1] if history else None)):
+        if is_new := bool(ids.rule != (history[-1][1] if history else DEFAULT_RULE)):
             history.append((connection.scalar(sa.select(sa.func.max(tables.notification.c.number))) or 0, ids.rule))
     if is_new and records:
         with store.writing() as connection:

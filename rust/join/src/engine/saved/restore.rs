@@ -4,9 +4,9 @@
 //! of a [`Restoration`]. After an error, the population and the engine must be dropped.
 
 use super::state::{
-    DATES, DEFERRED, FRONTIERS, LATE_DOCUMENTS, LINEAGE, LOST_MEASURES, MISSED, PAUSES, POSSIBLE_LOSSES, QUIET_LOG,
-    QUIET_PERIODS, REPORTED_ABSENCES, REPORTED_SILENCES, SEPARATE_STREAMS, SINCE, TOTALS, UNCERTAIN, WATCHES,
-    WHOLE_SET_TAG,
+    DATES, DEFERRED, DIGESTS, FRONTIERS, LATE_DOCUMENTS, LINEAGE, LOST_MEASURES, MISSED, PAUSES, POSSIBLE_LOSSES,
+    QUIET_LOG, QUIET_PERIODS, REPORTED_ABSENCES, REPORTED_SILENCES, SEPARATE_STREAMS, SINCE, TOTALS, UNCERTAIN,
+    WATCHES, WHOLE_SET_TAG,
 };
 use super::texts::TextReader;
 use crate::collections::number_sets::NumberSet;
@@ -308,6 +308,14 @@ impl<'b> Restoration<'b> {
             DATES => {
                 while !section.is_empty() {
                     engine.state.dates.insert_within(PossibleLoss::read(section)?, usize::MAX);
+                }
+            }
+            DIGESTS => {
+                for document in &self.document_ids {
+                    let short_digest = section.read_u32()?;
+                    if let Some(document) = *document {
+                        engine.state.documents[document].short_digest = short_digest;
+                    }
                 }
             }
             LOST_MEASURES => engine

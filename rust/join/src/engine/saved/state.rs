@@ -54,6 +54,8 @@ pub(super) const LOST_MEASURES: u32 = 16;
 pub(super) const LINEAGE: u32 = 17;
 /// The keys of the documents that state only a date.
 pub(super) const DATES: u32 = 20;
+/// The short digest of each entry in the table of documents.
+pub(super) const DIGESTS: u32 = 21;
 
 /// Begins an entry of the table of values that holds a whole set. No key of a value begins with this byte.
 pub(super) const WHOLE_SET_TAG: u8 = 4;
@@ -154,6 +156,8 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     }
     let mut dates = Writer::default();
     engine.state.dates.iter().for_each(|date| date.write(&mut dates));
+    let mut digests = Writer::default();
+    documents.order.iter().for_each(|id| digests.write_u32(engine.state.documents[*id].short_digest));
     let further = [
         (SINCE, since),
         (LOST_MEASURES, engine.state.lost_measures.save(|id| parts.operands.get(id).map(|_| operands.number(id)))),
@@ -170,6 +174,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (QUIET_PERIODS, engine.quiet.save(population)),
         (QUIET_LOG, engine.quiet.save_log(population)),
         (DATES, dates),
+        (DIGESTS, digests),
     ];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         body.write_u32(tag);

@@ -15,7 +15,6 @@ use crate::plan::population::Population;
 use crate::plan::query::TwinRule;
 use crate::state::tuples::tuple::NOT_POSTED;
 use crate::state::tuples::twins::is_twin;
-use crate::state::uncertainty::ties::Obstacle;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -242,7 +241,7 @@ impl AbsenceOperator<'_> {
                 members.search(members.corners().1, &[], |member, _| note(member));
             }
         }
-        queries.into_iter().for_each(|query| self.state.ties.record(Obstacle::Tie, query));
+        queries.into_iter().for_each(|query| self.state.ties.record(query));
     }
 
     /// Returns the twins that may keep a right tuple from answering a left tuple (`state/tuples/twins.rs`).

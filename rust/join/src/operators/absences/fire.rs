@@ -32,7 +32,6 @@ use crate::state::tuples::values::key_text;
 use crate::state::uncertainty::possible_losses::{
     UnjoinedPartner, pattern_node_subject, stream_subject, value_subject, variant_subject,
 };
-use crate::state::uncertainty::ties::Obstacle;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -613,7 +612,7 @@ impl AbsenceOperator<'_> {
                     }
                     if is_tied {
                         self.state.ties.begin(population);
-                        self.state.ties.record(Obstacle::Tie, member.query);
+                        self.state.ties.record(member.query);
                     }
                 }
             }

@@ -47,7 +47,6 @@ use crate::state::hot_keys::slow_searches::{SLOW_PAIRS, SlowCause};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
 use crate::state::tuples::classes::EdgeSetId;
 use crate::state::tuples::tuple::{DocumentId, Tuple};
-use crate::state::uncertainty::ties::Obstacle;
 use condition_index::TuplePair;
 use decisions::{CandidateQuery, Decision, DecisionCache, NO_EDGES, PairScope, gap_between};
 use foldhash::fast::FixedState;
@@ -370,10 +369,7 @@ impl PairOperator<'_> {
             if is_formed_elsewhere {
                 continue;
             }
-            if self.shares_id(head.name_hash, other, tuple) {
-                if self.state.ties.same_id_probes_left > 0 {
-                    self.probe_same_id(run, (tuple, other, is_left));
-                }
+            if self.state.has_equal_document(tuple, other, head.name_hash) {
                 continue;
             }
             let key = (head.edges, head.class);
@@ -391,12 +387,12 @@ impl PairOperator<'_> {
                 && decision.may_lose_ties
                 && (probed.replace((key, head.version)) != Some((key, head.version)) || !decision.is_countable)
             {
-                self.probe_prevented_pair(run, decision, (tuple, other, is_left), Obstacle::Tie);
+                self.probe_prevented_pair(run, decision, (tuple, other, is_left));
             }
             self.check_decision(run, decision, tuple, other, is_left);
             for (class, of_class) in &decision.quiet {
                 if tuple.time == head.time && of_class.may_lose_ties {
-                    self.probe_prevented_pair(run, of_class, (tuple, other, is_left), Obstacle::Tie);
+                    self.probe_prevented_pair(run, of_class, (tuple, other, is_left));
                 }
                 let Some(query) = of_class.any_query().map(|id| &run.population.queries()[id]) else { continue };
                 let (class, partner) = (run.population.quiet_groups.class(*class), &self.state.tuples[other]);
@@ -552,20 +548,6 @@ impl PairOperator<'_> {
             }
         }
         touched
-    }
-
-    /// Whether two tuples have documents with the same stream and id, which never join. `name` is the hash in the
-    /// stored tuple's head.
-    fn shares_id(&self, name: u64, other: TupleId, tuple: &Tuple) -> bool {
-        if name != 0 && tuple.roots.iter().all(|root| root.name_hash != name) {
-            return false;
-        }
-        let named = |document: DocumentId| {
-            let entry = &self.state.documents[document];
-            (&entry.stream, &entry.id)
-        };
-        let others = &self.state.tuples[other].roots;
-        tuple.roots.iter().any(|root| others.iter().any(|other| named(root.document) == named(other.document)))
     }
 
     /// Makes the remaining checks on a candidate (lateness, twins, the bucket and the proof), and

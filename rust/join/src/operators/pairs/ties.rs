@@ -1,6 +1,6 @@
-//! Detects the pairs that only the rule about heartbeats or equal ids have prevented, for a warning.
+//! Detects the pairs that only the rule about heartbeats has prevented, for a warning.
 //!
-//! Such a pair is evaluated as if the obstacle were absent, but produces no result. `state/uncertainty/ties.rs` collects
+//! Such a pair is evaluated as if its timestamps differed, but produces no result. `state/uncertainty/ties.rs` collects
 //! the affected queries.
 
 use super::condition_index::TuplePair;
@@ -12,7 +12,6 @@ use crate::plan::budget::{Payer, ResourceBudget};
 use crate::plan::patterns::bounds::Measures;
 use crate::plan::query::STRICTLY_LATER;
 use crate::state::tuples::tuple::Tuple;
-use crate::state::uncertainty::ties::Obstacle;
 
 /// Probing has its own limits, and is not charged to the document's budget, so that a warning never leaves a
 /// subscription undecided.
@@ -20,43 +19,22 @@ const MAX_COST_PER_PAIR: u64 = 100_000;
 const MAX_COST_PER_TUPLE: u64 = 800_000;
 
 impl PairOperator<'_> {
-    /// Records the queries that two tuples would satisfy if their documents had different ids.
-    #[cold]
-    pub(super) fn probe_same_id(&mut self, run: &JoinRun<'_>, pair: (&Tuple, TupleId, bool)) {
-        let (tuple, other, is_left) = pair;
-        if self.state.has_equal_document(tuple, other) {
-            return;
-        }
-        self.state.ties.same_id_probes_left -= 1;
-        let (head, unpaid_work) = (self.state.heads[other as usize], self.decisions.unpaid_work);
-        let (left, right) = if is_left { (tuple.class, head.class) } else { (head.class, tuple.class) };
-        let decision = self.decisions.decide(run.population, &self.state.classes, head.edges, left, right);
-        self.state.ties.cost[Obstacle::SameId as usize] +=
-            std::mem::replace(&mut self.decisions.unpaid_work, unpaid_work) - unpaid_work;
-        for each in std::iter::once(&*decision).chain(decision.quiet.iter().map(|(_, of_class)| of_class)) {
-            self.probe_prevented_pair(run, each, pair, Obstacle::SameId);
-        }
-    }
-
-    /// Records the queries that two tuples would satisfy without the `obstacle`. For a tie, the right tuple counts as
-    /// one microsecond later.
+    /// Records the queries that two tuples would satisfy if the right tuple were one microsecond later.
     #[cold]
     pub(super) fn probe_prevented_pair(
         &mut self,
         run: &JoinRun<'_>,
         decision: &Decision,
         (tuple, other, is_left): (&Tuple, TupleId, bool),
-        obstacle: Obstacle,
     ) {
-        if self.state.ties.cost[obstacle as usize] >= MAX_COST_PER_TUPLE {
+        if self.state.ties.cost >= MAX_COST_PER_TUPLE {
             return;
         }
         let population = run.population;
         let (parts, stored, mut budget) =
             (population.parts(), &self.state.tuples[other], ResourceBudget::new(MAX_COST_PER_PAIR));
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
-        let is_tie = obstacle == Obstacle::Tie;
-        let gap = if is_tie { STRICTLY_LATER } else { right.time.saturating_sub(left.time) };
+        let gap = STRICTLY_LATER;
         let (forward, two_way) = decision.counts_within(gap);
         let plain = [&decision.forward[..forward], &decision.two_way[..two_way]];
         let (mut candidates, mut conditioned) = (Vec::new(), Vec::new());
@@ -64,20 +42,20 @@ impl PairOperator<'_> {
             candidates.extend_from_slice(plain[direction]);
             if decision.has_bounds() {
                 let measures = Measures::of(right, Some(left), parts, &self.state.values);
-                decision.bounded[direction].find(&measures, gap.saturating_abs(), &mut candidates);
+                decision.bounded[direction].find(&measures, gap, &mut candidates);
             }
             let pair = TuplePair::new(self.state, left, right);
-            decision.conditioned[direction].find(population, pair, gap.saturating_abs(), &mut budget, &mut conditioned);
+            decision.conditioned[direction].find(population, pair, gap, &mut budget, &mut conditioned);
         }
         candidates.extend(
             conditioned
                 .into_iter()
                 .map(|(candidate, is_certain)| CandidateQuery { needs_proof: !is_certain, ..candidate }),
         );
-        self.state.ties.cost[obstacle as usize] += candidates.len() as u64;
+        self.state.ties.cost += candidates.len() as u64;
         for CandidateQuery { query: id, since, needs_proof, .. } in candidates {
             let query = &population.queries()[id];
-            if self.state.ties.is_known(obstacle, id) {
+            if self.state.ties.is_known(id) {
                 continue;
             }
             let is_twin = |twin: &Tuple| {
@@ -87,24 +65,20 @@ impl PairOperator<'_> {
                     && Proof::solve(goal, parts, values, Some(twin), right, &mut budget, Payer::Query(id))
                         .is_some_and(|choices| !choices.is_empty())
             };
-            let is_prevented = if is_tie {
-                let of_run = run.done.iter().chain(&run.waiting);
-                query.may_lose_ties()
-                    && !self.state.are_source_and_result(left, right)
-                    && (self.excludes_tie(query, left, right)
-                        || self.twins_of(population, of_run, query, right, true).into_iter().any(is_twin))
-            } else {
-                !self.excludes_tie(query, left, right)
-            };
+            let of_run = run.done.iter().chain(&run.waiting);
+            let is_prevented = query.may_lose_ties()
+                && !self.state.are_source_and_result(left, right)
+                && (self.excludes_tie(query, left, right)
+                    || self.twins_of(population, of_run, query, right, true).into_iter().any(is_twin));
             let mut is_proved = || {
                 let choices =
                     Proof::run(query, parts, &self.state.values, Some(left), right, &mut budget, Payer::Query(id));
                 choices.is_some_and(|choices| !choices.is_empty())
             };
             if is_prevented && since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
-                self.state.ties.record(obstacle, id);
+                self.state.ties.record(id);
             }
         }
-        self.state.ties.cost[obstacle as usize] += budget.spent();
+        self.state.ties.cost += budget.spent();
     }
 }

@@ -15,6 +15,7 @@ use crate::plan::totals::amount::{Amount, Decimal};
 use crate::plan::totals::groupings::{Groupings, block_bounds};
 use crate::plan::totals::having::{Having, Level};
 use crate::state::results::query_result::PendingResult;
+use crate::state::revisions::given_id;
 use crate::time::timers::TimerTask;
 use std::sync::Arc;
 
@@ -153,7 +154,11 @@ impl TotalOperator<'_> {
         Some(TotalChange {
             keys: self.keys(id),
             time,
-            documents: transition.documents(self.totals.table(id)).iter().map(|document| document.id.clone()).collect(),
+            documents: transition
+                .documents(self.totals.table(id))
+                .iter()
+                .map(|document| given_id(&document.id).into())
+                .collect(),
             is_departure: transition.is_departure,
             is_too_early: !transition.after.is_fully_observed && form.comparisons.iter().any(waits),
             before: shown(&transition.before, &before),

@@ -1,6 +1,6 @@
 //! The table of the documents that have tuples in the state.
 //!
-//! An entry counts its stored tuples, and is removed with the last of them. A document's *name* is its stream and id.
+//! An entry counts its stored tuples, and is removed with the last of them. A document's *name* is its stream and given id.
 //! Entries are indexed by the hash of that name, so that unpacked or loaded tuples of one document share an entry.
 
 use super::tuple::{BlockRoot, DocumentEntry, DocumentId, Tuple};
@@ -8,6 +8,7 @@ use crate::ids::TupleId;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
+use crate::state::revisions::given_id;
 use foldhash::fast::FixedState;
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -45,9 +46,7 @@ impl State {
     pub(crate) fn has_stored_namesake(&self, tuple: &Tuple) -> bool {
         tuple.roots.iter().any(|root| {
             let document = &self.documents[root.document];
-            let is_named = |other: &DocumentEntry| {
-                other.tuple_count > 0 && (&other.stream, &other.id) == (&document.stream, &document.id)
-            };
+            let is_named = |other: &DocumentEntry| other.tuple_count > 0 && other.name() == document.name();
             self.documents_by_name.find(root.name_hash, |other| is_named(&self.documents[*other])).is_some()
         })
     }
@@ -76,14 +75,15 @@ impl State {
             && self.shares_document(tuple, other)
     }
 
-    /// Whether `tuple` and a stored tuple share a document, or have two copies of it with the same id and content.
-    pub(crate) fn has_equal_document(&self, tuple: &Tuple, stored: TupleId) -> bool {
-        let is_equal = |one: &DocumentEntry, other: &DocumentEntry| {
-            let has_same_content = one.short_digest != 0 && one.short_digest == other.short_digest;
-            (one.time == other.time || has_same_content) && (&one.stream, &one.id) == (&other.stream, &other.id)
-        };
+    /// Whether `tuple` and a stored tuple have copies of one document, which never pair. `name_hash` is from the head of
+    /// the stored tuple.
+    #[inline]
+    pub(crate) fn has_equal_document(&self, tuple: &Tuple, stored: TupleId, name_hash: u64) -> bool {
+        if name_hash != 0 && tuple.roots.iter().all(|root| root.name_hash != name_hash) {
+            return false;
+        }
         let others = || self.tuples[stored].roots.iter().map(|root| &self.documents[root.document]);
-        tuple.roots.iter().any(|root| others().any(|other| is_equal(&self.documents[root.document], other)))
+        tuple.roots.iter().any(|root| others().any(|other| self.documents[root.document].is_copy_of(other)))
     }
 
     /// Adds a document before its tuples are created. `drop_document_if_unused` must follow.
@@ -138,7 +138,7 @@ impl State {
     }
 }
 
-/// A hash of a document's stream and id; never zero.
+/// A hash of a document's name; never zero.
 pub(crate) fn name_hash(stream: Option<&str>, id: &str) -> u64 {
-    FixedState::with_seed(0).hash_one((stream, id)).max(1)
+    FixedState::with_seed(0).hash_one((stream, given_id(id))).max(1)
 }

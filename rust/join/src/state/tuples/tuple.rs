@@ -5,6 +5,8 @@ use crate::extract::witnesses::Binding;
 use crate::ids::ValueId;
 use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
 use crate::plan::scratch::RootText;
+use crate::state::admission::digests_differ;
+use crate::state::revisions::given_id;
 use sardonyx_document::NodeId;
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -18,14 +20,29 @@ pub(crate) struct DocumentEntry {
     pub(crate) stream: Option<Arc<str>>,
     pub(crate) id: Arc<str>,
     pub(crate) time: i64,
-    /// A hash of the stream and the id.
+    /// A hash of the stream and the given id.
     pub(super) name_hash: u64,
     pub(crate) tuple_count: u32,
-    /// Half of the digest of the content, which decides only a warning. It is not saved, and is zero if unknown.
-    pub(super) short_digest: u32,
+    /// Half of the digest of the content, or zero if that is unknown.
+    pub(crate) short_digest: u32,
 }
 
 impl DocumentEntry {
+    /// The stream, and the id with which the document was published.
+    pub(super) fn name(&self) -> (Option<&str>, &str) {
+        (self.stream.as_deref(), given_id(&self.id))
+    }
+
+    /// Whether both are one document, which may have been sent again with another timestamp.
+    pub(super) fn is_copy_of(&self, other: &DocumentEntry) -> bool {
+        let has_same_content = if self.time == other.time {
+            self.id == other.id
+        } else {
+            !digests_differ(self.short_digest.into(), other.short_digest.into())
+        };
+        has_same_content && self.name() == other.name()
+    }
+
     /// Includes 24 bytes of estimated overhead.
     pub(super) fn memory_bytes(&self) -> usize {
         size_of::<DocumentEntry>() + self.id.len() + 24
