@@ -36,6 +36,9 @@ FAST_JAVA = {"JDK_JAVA_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
 STALE_AFTER_SECONDS = 5
 """The default of the setting."""
 
+KEYS_ARE_IDS = {"key_is_id": True}
+"""Most tests name their documents by the keys of the records."""
+
 STARTED: list[subprocess.Popen[bytes]] = []
 """Processes that end with their test, also if it fails."""
 
@@ -66,6 +69,7 @@ class Sites:
         aggregate: bool | Iterable[str] = True,
         prefix: str | None = None,
         stale_after_seconds: float | None = None,
+        more: Mapping[str, Any] = KEYS_ARE_IDS,
         **options: Any,
     ) -> None:
         """`ways` are the settings by which one site reaches another, `options` those of a site's own Kafka.
@@ -74,6 +78,7 @@ class Sites:
         of the table of ACLs. A site is one user at home and another one elsewhere, as in separate clusters. `aggregate`
         may name the sites that do. A `prefix` replaces the random start of the real names. Without
         `stale_after_seconds`, a busy machine does not change what links carry; with the default, files do not name it.
+        `more` has further settings for each file.
         """
         self.folder, self.servers, self.partitions = folder, servers, partitions
         self.admin = Administrator(servers)
@@ -96,6 +101,7 @@ class Sites:
                 "topics": "{site}.{topic}",
                 "most_queries": most_queries,
                 "location": list((locations or {}).get(name, ())) or None,
+                **more,
             }
             if aggregate is not True and name not in (aggregate or ()):
                 given["aggregate"] = False

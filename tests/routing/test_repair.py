@@ -23,7 +23,7 @@ def test_only_the_first_site_repairs(options):
 
 
 def test_records_of_kafka(caplog):
-    received = [Received(b"m1", b"<v>Q&A</v>", None, 0, 0)]
+    received = [Received(None, b"<v>Q&A</v>", [("document-id", b"m1")], 0, 0)]
     (forwarded,) = route(Router("paris", Sites(LINKS), Broker(ON)), received, {})
     assert (forwarded.topic, forwarded.value) == ("link.oslo", b"<v>Q&amp;A</v>")
     assert caplog.messages == ["1 malformed document was repaired so far, 'm1': bare_ampersand in 1"]

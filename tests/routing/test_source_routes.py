@@ -23,7 +23,7 @@ def router_of(site, links):
 
 
 def published(name, payload=b"<x/>"):
-    return Received(name.encode(), payload, None, 0, 0, 0)
+    return Received(None, payload, [("document-id", name.encode())], 0, 0, 0)
 
 
 @pytest.mark.parametrize("seed", range(20))

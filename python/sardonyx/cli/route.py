@@ -252,7 +252,7 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
 @FILE
 @click.pass_context
 def check(context: click.Context, file: Path) -> None:
-    """Check a site's topics, shards, neighbours, heartbeats and link configuration.
+    """Check a site's topics, shards, neighbours, heartbeats, link configuration and joins.
 
     The exit code is 0 if nothing is wrong, and else 3.
 
@@ -263,14 +263,14 @@ def check(context: click.Context, file: Path) -> None:
     with opened(file) as settings:
         from sardonyx.routing.kafka.admin import shard_status
         from sardonyx.routing.kafka.admin.check import check as find_problems
-        from sardonyx.routing.kafka.admin.state import has_workers
+        from sardonyx.routing.kafka.admin.propagation import is_running
 
         problems = list(find_problems(settings))
         # Both would report a Kafka that cannot be reached.
         if not any(problem.startswith(f"the Kafka of {settings.site} ") for problem in problems):
             problems += shard_status.check(settings)
-        if not problems and not has_workers(settings):
-            common.warn(f"no worker of {settings.site} is running. Unless the site runs on Spark, nothing is routed")
+        if not problems and not is_running(settings):
+            common.warn(f"no worker of {settings.site} is running, nor is Spark, so nothing is routed")
     for problem in problems:
         click.echo(problem)
     if not problems:

@@ -14,6 +14,9 @@ from sardonyx.explanation import printable
 from sardonyx.wording import counted
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from sardonyx.broker import Broker
     from sardonyx.routing.hosts import Host
     from sardonyx.routing.kafka import SiteSettings
 
@@ -66,7 +69,8 @@ def subscribe(
     The command returns when each site routes by the subscriptions or, in an outage, keeps all documents for them. With
     --wait only the first counts: after the timeout it names the other sites, and the exit code is 2.
 
-    What cannot be registered is listed and changes nothing, and the exit code is 3. The limits are those of SITE.
+    What cannot be registered is listed and changes nothing, and the exit code is 3. The limits are those of SITE. A
+    site refuses joins if it runs on workers, and not on Spark.
 
     \b
     Examples:
@@ -79,7 +83,8 @@ def subscribe(
     with opened(file) as settings:
         from sardonyx.routing.hosts import Host
         from sardonyx.routing.kafka.admin import hosts
-        from sardonyx.routing.kafka.admin.state import has_workers
+        from sardonyx.routing.kafka.admin.joins import refused_joins
+        from sardonyx.routing.kafka.admin.propagation import is_running
 
         reading = common.settings_from(limits=settings.limits)
         population = common.load_population(sources, namespaces, ignore_namespaces, reading)
@@ -90,17 +95,21 @@ def subscribe(
         elif dry_run:
             there = hosts.known_hosts(settings)
             found = {name: Host(there.get(name, settings.site), is_known=name in there) for name in broker}
+        joins = _hosts_of_joins(settings, broker, found)
+        unrunnable = refused_joins(settings, joins)
+        refused = (*refused, *unrunnable)
+        left_out = [str(letter.subscription_id) for letter in unrunnable]
+        broker.unregister(left_out)
+        for name in left_out:
+            del joins[name]
+            if found is not None:
+                del found[name]
         for name, host in (found or {}).items():
             click.echo(f"{printable(name)}: {_said(host)}")
         registered = {} if dry_run else hosts.subscribe(settings, broker, found)
         for site in registered:
-            if not has_workers(settings.at(site)):
-                common.warn(
-                    f"no worker of {site} is running. Unless it runs on Spark, nobody is notified until one does"
-                )
-        if broker.index.joins:
-            joins = [name for name in broker if broker[name].language == "xscl"]
-            common.warn(f"joins run only where the site runs on Spark (route run --spark): {', '.join(joins[:10])}")
+            if not is_running(settings.at(site)):
+                common.warn(f"no worker of {site} is running, nor is Spark, so nobody is notified until the site runs")
     if refused:
         common.console(stderr=True).print(common.refusals("refused subscriptions", refused))
     if not dry_run:
@@ -108,7 +117,24 @@ def subscribe(
             click.echo(f"{counted(count, 'subscription')} registered at {site}")
     deadline = time.monotonic() + timeout
     in_force = [_await(settings.at(site), deadline, wait) for site in registered if wait or timeout]
-    context.exit(codes.FAILED if wait and not all(in_force) else codes.REFUSED if refused else codes.FOUND)
+    if wait and not all(in_force):
+        context.exit(codes.FAILED)
+    if wait and joins:  # a site that had never run has started meanwhile, perhaps on workers
+        with opened(file):
+            unrunnable = refused_joins(settings, joins)
+        if unrunnable:
+            common.console(stderr=True).print(common.refusals("registered, but refused by the workers", unrunnable))
+    context.exit(codes.REFUSED if refused or unrunnable else codes.FOUND)
+
+
+def _hosts_of_joins(settings: SiteSettings, broker: Broker, found: Mapping[str, Host] | None) -> dict[str, str]:
+    """The site at which each join of a broker would be registered, by id."""
+    from sardonyx.routing.kafka.admin.hosts import known_hosts
+
+    if not broker.index.joins:
+        return {}
+    sites = known_hosts(settings) if found is None else {name: host.site for name, host in found.items()}
+    return {name: sites.get(name, settings.site) for name in broker if broker[name].language == "xscl"}
 
 
 def _await(settings: SiteSettings, deadline: float, is_strict: bool) -> bool:

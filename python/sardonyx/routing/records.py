@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
+import zlib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 from json.encoder import encode_basestring_ascii as _quoted
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from sardonyx.inputs.bodies import content_runs, is_plain
 from sardonyx.inputs.documents import FileReader
@@ -15,17 +17,33 @@ from sardonyx.inputs.items import each_item
 from sardonyx.inputs.messages import SERVICE, Message, MessageReader, header_texts
 from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.extraction import stated_times
-from sardonyx.kafka.records import Received, Record, read_record
+from sardonyx.kafka.records import Headers, Received, Record, read_record
 from sardonyx.model import DeadLetter, Document, Notification, join_fields_as_text, to_microseconds
 from sardonyx.settings import BrokerSettings, Limits
 
-__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "earliest_times", "notification", "portions", "refusal"]
+__all__ = [
+    "ORDERING_KEY",
+    "SERVICE",
+    "Arrival",
+    "arrivals",
+    "dead_letter",
+    "earliest_times",
+    "notification",
+    "ordered_by",
+    "ordering_headers",
+    "portions",
+    "read_ordering_key",
+    "refusal",
+]
+
+ORDERING_KEY = "ordering-key"
+"""The header with `Arrival.ordering_key`. A record that has it is written to the partition that it selects."""
 
 _PACKED_AT_ONCE = 16
 
 
-class Arrival(NamedTuple):
-    """A document that a site has to route."""
+class _Fields(NamedTuple):
+    """Programs unpack these four fields of an `Arrival`, so its further attributes are outside the tuple."""
 
     document: Document
     """The document; its payload is bytes."""
@@ -37,11 +55,18 @@ class Arrival(NamedTuple):
     """The header of a projected document, see `sardonyx.routing.parts`; None for a whole one."""
 
 
-class RerootedArrival(Arrival):
-    """One that travels on another site's tree. Programs unpack the four fields of an `Arrival`, so it gets no fifth."""
+class Arrival(_Fields):
+    """A document that a site has to route."""
 
     origin: str | None = None
-    """The site where it was published."""
+    """The site where it was published, if it travels on another site's tree."""
+    ordering_key: int | None = None
+    """Documents with the same number stay in order: a hash of the published record's key, or else its partition."""
+
+    def _replace(self, /, **changes: Any) -> Self:
+        changed = super()._replace(**changes)
+        vars(changed).update(vars(self))
+        return changed
 
 
 def arrivals(
@@ -49,37 +74,43 @@ def arrivals(
     site: str,
     sources: Mapping[str, Mapping[str, Any]],
     limits: Limits | None = None,
-    key_is_id: bool = True,
+    key_is_id: bool = False,
     dated_streams: Collection[str] = (),
     repairer: Repairer | None = None,
+    topic_id: str = "",
 ) -> tuple[list[Arrival], list[Record]]:
     """The documents that records hold, and dead letters for what is wrong with some.
 
     Besides the headers of `MessageReader`, a site reads `source`, which must be among its `sources`, and on links
-    `root-site`, `origin-site` and `parts`. The header `SERVICE` travels on as the source `sardonyx-service:MARK`.
-    Only the site where a record is published decodes and repairs its value. `limits` and `key_is_id` are that site's
-    settings, and a `repairer` with these limits counts the repairs.
+    `root-site`, `origin-site`, `parts` and `ORDERING_KEY`. The header `SERVICE` travels on as the source
+    `sardonyx-service:MARK`. Only the site where a record is published decodes and repairs its value. `limits` and
+    `key_is_id` are that site's settings, and a `repairer` with these limits counts the repairs.
+
+    A record without an id is named by its header `idempotency-key` and its value, or else by its position. The position
+    includes `topic_id`, Kafka's id of the topic `documents`, since a re-created topic repeats the offsets.
 
     A document of the `dated_streams` has no timestamp unless its publisher gave one, so that joins read it from the
     document. Routing names no such streams: the record's time travels on, for the sites that declare no timestamp.
 
     >>> (one, other), refused = arrivals(
-    ...     [Received(b"m1", b"<a/>", [("stream", b"alerts")], 0, 6), Received(None, b"<a/>", None, 0, 7)], "london", {}
+    ...     [Received(None, b"<a/>", [("document-id", b"m1")], 0, 6), Received(b"door", b"<a/>", None, 0, 7)],
+    ...     "london", {}, topic_id="5Fq0ZgkJQ9uYl8sN2xVb1w",
     ... )
-    >>> one.document.document_id, one.document.stream, other.document.document_id, refused
-    ('m1', 'alerts', 'london-0-7', [])
-    >>> arrivals([Received(b"m1", b"<a/>", [("source", b"newsroom")], 0, 6)], "london", {})[1][0].key
-    b'm1'
+    >>> one.document.document_id, other.document.document_id, refused
+    ('m1', 'london-84f7fea9-0-7', [])
+    >>> arrivals([Received(None, b"<a/>", [("source", b"newsroom")], 0, 6)], "london", {})[1][0].key
+    b'london-0-6'
     """
     accepted, refused, dated = [], [], frozenset(dated_streams)
     if repairer is None and limits is not None:
         repairer = Repairer(limits)
+    prefix = f"{site}-{zlib.crc32(topic_id.encode()):08x}" if topic_id else site
     for record in records:
         said, neighbour = header_texts(record.headers), record.neighbour
         of_source = sources.get(said["source"], {}).get("stream") if "source" in said and neighbour is None else None
         reader = _reader(key_is_id or neighbour is not None, dated, of_source)
-        message, arrived_at, ignored = read_record(reader, record, site, said)
-        name = message.document_id or message.name
+        message, arrived_at, ignored = read_record(reader, record, prefix, said)
+        name = message.document_id or _name_of_retries(site, message.idempotency_key, record.value) or message.name
         if message.fault is not None:
             refused.append(refusal(replace(message.fault, document_id=name)))
             continue
@@ -96,6 +127,7 @@ def arrivals(
             source = f"{SERVICE}:{said[SERVICE]}"
         if ignored:
             refused += (refusal(replace(letter, document_id=name)) for letter in ignored)
+        ordering_key = _ordering_key(record, said, site)
         is_decoded = neighbour is not None or is_plain(message)
         for suffix, payload in [("", record.value)] if is_decoded else _unpacked(message, limits or Limits()):
             if isinstance(payload, DeadLetter):
@@ -105,11 +137,44 @@ def arrivals(
             if repairer is not None and neighbour is None:
                 document = repairer.document(document)
             arrival = Arrival(document, root, source, parts)
-            if origin is not None:
-                arrival = RerootedArrival(*arrival)
-                arrival.origin = origin
+            arrival.origin = origin
+            arrival.ordering_key = ordering_key
             accepted.append(arrival)
     return accepted, refused
+
+
+def _name_of_retries(site: str, idempotency_key: str | None, value: bytes | None) -> str | None:
+    """The id of all records with this key and value. A site keeps no documents, so it can only name retries alike."""
+    if idempotency_key is None:
+        return None
+    key = idempotency_key.encode()
+    digest = hashlib.blake2b(b"%d %b" % (len(key), key), digest_size=16)
+    digest.update(value or b"")
+    return f"{site}-{digest.hexdigest()}"
+
+
+def _ordering_key(record: Received, headers: Mapping[str, str], site: str) -> int | None:
+    """The key of a record on a link is a document id. If the neighbour gives no ordering key, its partition counts."""
+    if record.neighbour is None:
+        return ordered_by(record.key) if record.key else record.partition
+    given = read_ordering_key(headers.get(ORDERING_KEY, "").encode())
+    is_handed_over = record.neighbour == site  # the first stage has decided
+    return given if given is not None or is_handed_over else record.partition
+
+
+def ordered_by(key: bytes) -> int:
+    """The ordering key that selects the partition which librdkafka's default partitioner gives to a key."""
+    return zlib.crc32(key)
+
+
+def ordering_headers(ordering_key: int | None) -> Headers:
+    """The header `ORDERING_KEY`, if there is an ordering key."""
+    return () if ordering_key is None else ((ORDERING_KEY, b"%d" % ordering_key),)
+
+
+def read_ordering_key(header: bytes) -> int | None:
+    """The number in a header `ORDERING_KEY`; None for any other text."""
+    return int(header) if header.isdigit() and len(header) <= 10 else None
 
 
 @lru_cache(maxsize=256)
@@ -177,7 +242,7 @@ def _refusal(source: str, stream: str | None, sources: Mapping[str, Mapping[str,
     return None
 
 
-def notification(news: Notification) -> Record:
+def notification(news: Notification, headers: Headers = ()) -> Record:
     """A notification as JSON; there may be many, and most differ in their ids only."""
     documents = ", ".join(map(_quoted, news.documents))
     result = "null" if news.result is None else _quoted(news.result)
@@ -187,7 +252,7 @@ def notification(news: Notification) -> Record:
         f'{{"notification_id": "{news.notification_id}", "document_id": {_quoted(news.document_id)}, '
         f'"subscription_id": {_quoted(news.subscription_id)}, "result": {result}, "documents": [{documents}]{timed}}}'
     )
-    return Record("notifications", news.notification_id.encode(), value.encode())
+    return Record("notifications", news.notification_id.encode(), value.encode(), headers)
 
 
 def refusal(letter: DeadLetter) -> Record:

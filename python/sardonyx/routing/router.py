@@ -16,12 +16,12 @@ from sardonyx.generations import clean, publish_generation
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.given_times import as_text
 from sardonyx.kafka.records import Headers, Record
-from sardonyx.model import DeadLetter, Document, GivenId, checked_ids
+from sardonyx.model import DeadLetter, Document, GivenId, Notification, checked_ids
 from sardonyx.routing.answers import answers
 from sardonyx.routing.heartbeats import Watermark
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
 from sardonyx.routing.parts import LINK, Cargo, Part, part_of, with_version
-from sardonyx.routing.records import Arrival, RerootedArrival, dead_letter, notification, refusal
+from sardonyx.routing.records import Arrival, dead_letter, notification, ordering_headers, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.routing.table import Hop, RoutingTable, by_target
 from sardonyx.routing.table_versions import TableVersion
@@ -212,7 +212,8 @@ class Router:
         watermarks = self.watermarks  # from before the table is asked, and its withdrawals from afterwards
         for in_part, run in groupby(self._repaired(arrivals), lambda arrival: bool(arrival.parts)):
             version_for = cache(lambda sites: TableVersion.of(watermarks, self.table.withdrawn_at, sites))
-            records += (self._pass_on if in_part else self._route_whole)(list(run), version_for)
+            for batch in _with_one_ordering_key_per_id(run):
+                records += (self._pass_on if in_part else self._route_whole)(batch, version_for)
         return records
 
     def _repaired(self, arrivals: Sequence[Arrival]) -> Sequence[Arrival]:
@@ -271,7 +272,7 @@ class Router:
                 else:
                     header = with_version(part[1], version_for(self.sites.behind(self.site, root)[hop.neighbour]))
                     records.append(Record(topic, key, part[0], [*headers, ("parts", header.encode())]))
-        records += map(notification, report)
+        records += _notifications(report, arrivals)
         records += map(refusal, letters)
         return records
 
@@ -320,7 +321,7 @@ class Router:
                 table = part.table.shared_with(version_for(behind[hop.neighbour])) if smaller else part.table
                 headers = [*self._headers(arrival), ("parts", with_version(header, table).encode())]
                 records.append(Record(f"link.{hop.neighbour}", name.encode(), value, headers))
-        return [*records, *map(notification, news), *map(refusal, letters)]
+        return [*records, *_notifications(news, readable), *map(refusal, letters)]
 
     def _is_for_other_table(self, part: Part, sites: frozenset[str], own: TableVersion) -> bool:
         """Whether a part may have been made for a query of these sites that this table no longer has, or not yet."""
@@ -352,7 +353,7 @@ class Router:
         document, root = arrival.document, arrival.root or self.site
         # The tree of a site with one link is that of its neighbour. Sites behind that one need not know it yet.
         tree = self.site if self.sites.neighbours.get(root) == (self.site,) else root
-        origin = (arrival.origin if isinstance(arrival, RerootedArrival) else None) or root
+        origin = arrival.origin or root
         headers = {
             "document-id": document.document_id,
             "stream": document.stream,
@@ -362,7 +363,28 @@ class Router:
             "source": arrival.source,
             "origin-site": None if origin == tree else origin,
         }
-        return [(name, text.encode()) for name, text in headers.items() if text]
+        texts = ((name, text.encode()) for name, text in headers.items() if text)
+        return [*ordering_headers(arrival.ordering_key), *texts]
+
+
+def _with_one_ordering_key_per_id(arrivals: Iterable[Arrival]) -> Iterator[list[Arrival]]:
+    """Consecutive batches. A notification names its document only by the id, and publishers may repeat an id."""
+    batch: list[Arrival] = []
+    ordering_keys: dict[str, int | None] = {}
+    for arrival in arrivals:
+        name = arrival.document.document_id
+        if ordering_keys.setdefault(name, arrival.ordering_key) != arrival.ordering_key:
+            yield batch
+            batch = []
+            ordering_keys = {name: arrival.ordering_key}
+        batch.append(arrival)
+    yield batch
+
+
+def _notifications(notifications: Iterable[Notification], arrivals: Sequence[Arrival]) -> list[Record]:
+    """The records of notifications, each with the ordering key of its document."""
+    headers = {arrival.document.document_id: ordering_headers(arrival.ordering_key) for arrival in arrivals}
+    return [notification(news, headers.get(news.document_id, ())) for news in notifications]
 
 
 def _unread(letters: Iterable[DeadLetter]) -> set[str | None]:

@@ -23,7 +23,7 @@ from sardonyx.broker import QuietBroker
 from sardonyx.inputs.given_times import as_text
 from sardonyx.kafka.records import Headers, Received, Record
 from sardonyx.routing.partitions import Partitions
-from sardonyx.routing.records import Arrival, arrivals
+from sardonyx.routing.records import Arrival, arrivals, ordering_headers
 from sardonyx.routing.router import Router
 from sardonyx.routing.versions import Versions
 from sardonyx.settings import Limits
@@ -129,9 +129,10 @@ class Handover:
             "root-site": arrival.root or self.site,
             "source": arrival.source,
             "parts": arrival.parts,
-            "origin-site": getattr(arrival, "origin", None),
+            "origin-site": arrival.origin,
         }
-        return [(name, text.encode()) for name, text in headers.items() if text]
+        texts = ((name, text.encode()) for name, text in headers.items() if text)
+        return [*ordering_headers(arrival.ordering_key), *texts]
 
 
 def forwarder(router: Router) -> Router:

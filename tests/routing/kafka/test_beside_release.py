@@ -25,12 +25,17 @@ def reported(worker):
 @pytest.mark.timeout(2400)
 def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
     program = RELEASE.format(str(built(LAST_RELEASE)))
-    sites = Sites(
-        tmp_path, cluster[0], [("a", "b"), ("b", "old"), ("old", "d")], stale_after_seconds=STALE_AFTER_SECONDS
-    )
+    links = [("a", "b"), ("b", "old"), ("old", "d")]
+    sites = Sites(tmp_path, cluster[0], links, stale_after_seconds=STALE_AFTER_SECONDS, more={})
     brokers = {name: Broker() for name in sites.settings}
     expected = {name: [] for name in sites.settings}
     turns = iter(range(9))
+
+    def publish(site, documents):
+        """All have one key, as those of one customer do."""
+        for document in documents:
+            headers = {"document-id": document.document_id}
+            sites.admin.send(sites.settings[site].topic("documents"), [("key", document.payload)], headers=headers)
 
     def exchange(workers):
         """New subscriptions everywhere, then documents from everywhere."""
@@ -39,6 +44,7 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
             new = [
                 Subscription(f"{name}-{turn}", f"/order[@turn = {turn}][@n = {at}]"),
                 Subscription(f"{name}-count", TITLES.format(4 + at + turn), language="xquery"),
+                Subscription(f"{name}-door", "/door"),
                 Subscription(f"{name}-probe", f"/probe{turn}"),
             ]
             sites.register(name, *new)
@@ -51,7 +57,7 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
                 takers = [taker for taker in explain(settings, probe) if taker.link]
                 if [taker.query for taker in takers] != [f"/probe{turn}"] * len(settings.neighbours):
                     return False
-                sites.publish(name, [Document(f"probe-{turn}-{name}", probe.payload)])
+                publish(name, [Document(f"probe-{turn}-{name}", probe.payload)])
             return all(len({one for one, _ in sites.heard(name) if f"probe-{turn}" in one}) == 4 for name in brokers)
 
         until(all_know, "all sites know the new subscriptions")
@@ -59,16 +65,24 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
             items = "<item>text</item>" * 200
             payloads = [f"<order turn='{turn}' n='{n}'>{items}</order>".encode() for n in range(12)]
             documents = [Document(f"{name}-{turn}-{n}", payload) for n, payload in enumerate(payloads)]
-            sites.publish(name, documents)
+            publish(name, documents)
             for site, broker in brokers.items():
                 expected[site] += [(one.notification_id, one.result) for one in broker.publish_many(documents)]
 
         def found(site):
-            heard = (one for one in sites.read(site) if not one["document_id"].startswith("probe"))
+            heard = (one for one in sites.read(site) if not one["subscription_id"].endswith(("probe", "door")))
             return sorted((one["notification_id"], one["result"]) for one in heard)
 
         until(lambda: all(len(found(site)) >= len(expected[site]) for site in expected), "all notifications")
         assert {site: found(site) for site in expected} == {site: sorted(its) for site, its in expected.items()}
+
+        def doors(site):
+            return [one["notification_id"] for one in sites.read(site) if one["subscription_id"].endswith("door")]
+
+        for name in ("a", "d"):
+            sites.admin.send(sites.settings[name].topic("documents"), [("door-7", "<door/>")] * 2)
+        until(lambda: all(len(doors(site)) >= 4 * (turn + 1) for site in brokers), "the equal events")
+        assert {(len(ids), len(set(ids))) for ids in map(doors, brokers)} == {(4 * (turn + 1), 4 * (turn + 1))}
 
     others = {sites.prefix + name for name in ("b", "old", "d")}
     with sites.running("a", "b", "d") as workers:

@@ -77,7 +77,7 @@ def test_a_header_name_that_is_not_utf8_stops_nothing(admin: Administrator, topi
     *_, warm = (clients.received(fine) for _ in range(1000))  # the interpreter specialises frequent calls
     received = [warm, clients.received(odd)]
     router = Router("a", Sites([("a", "b")]), Broker())
-    forwarded, letter = route(router, received, {})
+    forwarded, letter = route(router, received, {}, key_is_id=True)
     assert (forwarded.topic, forwarded.key, letter.topic, letter.key) == ("link.b", b"fine", "dead-letters", b"odd")
     assert "not UTF-8" in json.loads(letter.value)["error"]["message"]
     service, messages = make(tmp_path), [read_record(MessageReader("shop"), each, topic).message for each in received]

@@ -32,7 +32,8 @@ class SeparateSites(Sites):
         clusters = {name: admin.cluster for name, admin in self.admins.items()}
         for name, admin in self.admins.items():
             self.files[name] = folder / f"{name}.yaml"
-            self.files[name].write_text(yaml.safe_dump({"site": name, "links": [list(servers)], "clusters": clusters}))
+            given = {"site": name, "links": [list(servers)], "clusters": clusters, "key_is_id": True}
+            self.files[name].write_text(yaml.safe_dump(given))
             self.settings[name] = SiteSettings.read(self.files[name])
             create_topics(self.settings[name], 3)
             admin.wait_for(self.settings[name].own_topics())

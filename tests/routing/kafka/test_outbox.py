@@ -34,7 +34,7 @@ class Fragile(Router):
 
 
 def documents(*names: str) -> list[Received]:
-    return [Received(name.encode(), b"<a/>", None, 0, 7) for name in names]
+    return [Received(None, b"<a/>", [("document-id", name.encode())], 0, 7) for name in names]
 
 
 def test_one_document_that_fails() -> None:

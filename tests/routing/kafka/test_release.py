@@ -15,12 +15,13 @@ from typing import Any
 import httpx2
 import pytest
 
-from sardonyx import Broker
+from sardonyx import Broker, BrokerSettings
 from sardonyx.kafka import clients
 from sardonyx.routing.kafka.admin import hosts, shard_status, status
 from sardonyx.routing.kafka.control.announcements import Announcements
 from sardonyx.routing.kafka.data.shard_worker import ShardWorker
 from sardonyx.routing.progress_reports import MATCHED, LinkReports, ProgressReport
+from sardonyx.routing.records import arrivals
 from tests.releases.archives import extract
 from tests.releases.writers import kafka as scenario
 from tests.releases.writers import prefilter, shards, site_deadlines
@@ -33,6 +34,8 @@ from tests.support.servers import kafka
 
 FIXTURES = Path(__file__).parents[2] / "releases" / "fixtures"
 FIXTURE = FIXTURES / "f61aa92" / "kafka"
+FORMER_IDS = {"key_is_id": True, "notification_ids": "without_stream"}
+"""With these settings, a site gives the ids that the releases gave by default."""
 
 
 def saved(sites: Sites) -> dict[str, Any]:
@@ -101,14 +104,14 @@ def restore(sites: Sites, old: dict[str, Any]) -> None:
 
 @pytest.fixture
 def restored(cluster: tuple[str, kafka.Line], tmp_path: Path) -> Sites:
-    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")
+    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", more=FORMER_IDS)
     restore(sites, saved(sites))
     return sites
 
 
 def assert_as_one_broker(sites: Sites, turns: int, joins: bool) -> None:
     for site, subscriptions in scenario.SUBSCRIPTIONS.items():
-        broker = Broker()
+        broker = Broker(BrokerSettings(notification_ids="without_stream"))
         broker.register_many(one for one in subscriptions if joins or one.language != "xscl")
         report = broker.publish_many([one for turn in range(turns) for one in scenario.documents(turn)])
         until(lambda site=site, report=report: len(sites.read(site)) >= len(report), f"the notifications of {site}")
@@ -143,8 +146,9 @@ def test_aggregating_sites_and_shards_continue(
     """Documents wait in `documents`, in a link, and in one of two shards; from 0.3.0 on, with their source routes.
 
     From 0.4.0 on, the topics `interests` also hold reports of progress. In 0.7.0, paris has doubtful subscriptions.
+    The sites have the default settings, so only the documents that still wait in `documents` are named by position.
     """
-    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", prefix=shards.PREFIXES[version])
+    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", prefix=shards.PREFIXES[version], more={})
     restore(sites, json.loads(lzma.decompress((FIXTURES / release / "shards" / "cluster.json.xz").read_bytes())))
     paris, london = sites.settings["paris"], set_shards(sites, "london", 2)
     before, queues = status.status(paris), shard_status.status(london)
@@ -154,7 +158,11 @@ def test_aggregating_sites_and_shards_continue(
     assert queues is not None
     assert (queues.paths, [bool(queue.waiting) for queue in queues.queues[:2]]) == (("/order/sku",), [False, True])
 
-    documents = [one for turn in range(shards.TURNS) for one in shards.documents(turn)]
+    documents = [one for turn in range(shards.TURNS - 1) for one in shards.documents(turn)]
+    waiting = map(clients.received, sites.records("paris", "documents")[len(documents) :])
+    topic_id = clients.topic_id(sites.admin.cluster, paris.topic("documents"))
+    documents += (one.document for one in arrivals(waiting, paris.site, {}, topic_id=topic_id)[0])
+    assert len({one.document_id for one in documents}) == 10 * shards.TURNS
     reports = {}
     for site, subscriptions in shards.SUBSCRIPTIONS.items():
         broker = Broker()

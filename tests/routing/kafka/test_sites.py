@@ -7,8 +7,10 @@ import json
 import os
 import secrets
 import signal
+import time
 import urllib.request
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +25,7 @@ from sardonyx.routing import entries
 from sardonyx.routing.kafka.admin import hosts, state, status
 from sardonyx.routing.kafka.admin.check import check
 from sardonyx.routing.kafka.admin.metrics import serve
+from sardonyx.routing.kafka.admin.propagation import last_heartbeat
 from sardonyx.routing.kafka.control import announcements
 from sardonyx.routing.kafka.control.registrations import unregister
 from sardonyx.routing.kafka.data import links
@@ -239,15 +242,34 @@ def test_a_lone_site_without_topics(cluster: tuple[str, kafka.Line], tmp_path: P
     assert "has no topic documents" in command("check", file, code=3)
 
 
-def test_joins_are_left_out_and_said(cluster: tuple[str, kafka.Line], tmp_path: Path, caplog) -> None:
-    sites = Sites(tmp_path, cluster[0], [("a", "b")])
-    join = "//order->o[sku->x] FOLLOWED BY{x = y, 1 h} //ship->s[sku->y]"
-    sites.register("a", Subscription("shipped", join, language="xscl"), Subscription("all", "/*"))
+def test_workers_refuse_joins(cluster: tuple[str, kafka.Line], tmp_path: Path, caplog) -> None:
+    """A site that has never run takes a join, since it may start on Spark."""
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    file, settings = sites.files["a"], sites.settings["a"]
+    join = {"query": "//order->o[sku->x] FOLLOWED BY{x = y, 1 h} //ship->s[sku->y]", "language": "xscl"}
+
+    def subscribe(name: str, *options: str, code: int) -> str:
+        (queries := tmp_path / "new.json").write_text(json.dumps([{"id": name, **join}, {"id": "all", "query": "/*"}]))
+        return command("subscribe", file, "-s", queries, *options, code=code)
+
+    assert "2 subscriptions registered" in subscribe("early", code=0)
     with sites.running() as workers:
-        until(lambda: list(workers["a"].router.broker) == ["all"], "the other subscription")
-        assert workers["a"].control.joins == {"shipped"}
-    assert "joins are skipped" in caplog.text
-    assert "route run --spark" in caplog.text
+        until(lambda: last_heartbeat(settings), "a heartbeat")
+        assert "1 subscription registered" in subscribe("late", "--wait", code=3)
+        assert list(workers["a"].router.broker) == ["all"]
+        assert "refuse its joins: early." in command("check", file, code=3)
+        command("unsubscribe", file, "early")
+        assert "in order" in command("check", file)
+    assert "refuse its joins: early." in caplog.text
+    assert "unsupported" in subscribe("late", "--anywhere", "--timeout", "0", code=3)
+    assert hosts.known_hosts(settings) == {"all": settings.site}
+
+    heartbeat = replace(last_heartbeat(settings), time=time.time() + 600, on_spark=True)
+    sites.admin.send(
+        settings.topic("interests"), [(announcements.state_key(announcements.HEARTBEAT), heartbeat.to_bytes())]
+    )
+    assert subscribe("late", "--timeout", "0", code=0) == f"2 subscriptions registered at {settings.site}\n"
+    assert command("check", file) == f"{settings.site} and its links are in order\n"
 
 
 def test_records_that_were_deleted_unread_are_told_of(cluster: tuple[str, kafka.Line], tmp_path: Path, caplog) -> None:

@@ -64,4 +64,6 @@ def test_each_task_logs_all_its_repairs(caplog: pytest.LogCaptureFixture) -> Non
     task = route_task.RouteTask("a", (), no_index, no_index, Limits(repair=True), 10**9)
     for _ in range(2):
         list(task.records([published]))
-    assert caplog.messages == ["3 malformed documents were repaired in a task, such as '0': bare_ampersand in 3"] * 2
+    assert (
+        caplog.messages == ["3 malformed documents were repaired in a task, such as 'a-0-0': bare_ampersand in 3"] * 2
+    )

@@ -12,7 +12,7 @@ from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import oauth
-from sardonyx.notification_ids import IdRule
+from sardonyx.notification_ids import IdRule, chosen_rule
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, Settings
 from sardonyx.system.variables import expand
@@ -21,7 +21,7 @@ from sardonyx.system.yaml_files import read_mapping
 __all__ = ["TOPICS", "SiteSettings"]
 
 TOPICS: Mapping[str, str] = {
-    "documents": "documents published at this site; the key is the document's id",
+    "documents": "documents published at this site",
     "notifications": "one record for each match of a document and a subscription of this site",
     "matched": "each document that matches a filter of this site, once, wherever it was published",
     "dead-letters": "documents and subscriptions that could not be processed, with the reason",
@@ -108,12 +108,14 @@ class SiteSettings(Settings, frozen=True):
     )
     limits: Limits = Field(default_factory=Limits, description="Limits on documents and queries.")
     key_is_id: bool = Field(
-        default=True,
-        description="Whether the key is the id of a record without the header `document-id`. Turn it off if keys name "
-        "customers or sensors: the id is then made of site, partition and offset.",
+        default=False,
+        description="Whether the key is the id of a record without the header `document-id`. Turn it on only if no two "
+        "documents of a stream share a key. False: the id is made of the record's position.",
     )
     notification_ids: IdRule | None = Field(
-        default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
+        default=None,
+        description="Whether a `notification_id` depends on the stream. None: `SARDONYX_NOTIFICATION_IDS`, else "
+        "`with_stream`.",
     )
     joins: JoinSettings = Field(
         default_factory=JoinSettings, description="Event time and state limits of joins, which only Spark runs."
@@ -170,7 +172,8 @@ class SiteSettings(Settings, frozen=True):
 
     def for_broker(self) -> BrokerSettings:
         """The settings of the brokers that hold this site's subscriptions."""
-        return BrokerSettings(limits=self.limits, joins=self.joins, notification_ids=self.notification_ids)
+        rule = chosen_rule(self.notification_ids) or "with_stream"
+        return BrokerSettings(limits=self.limits, joins=self.joins, notification_ids=rule)
 
     def link_group(self, site: str | None = None) -> str:
         """The group by which a site, by default this one, is known in the Kafka of its neighbours."""

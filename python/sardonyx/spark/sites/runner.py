@@ -44,7 +44,7 @@ from sardonyx.routing.kafka.data.outbox import Outbox
 from sardonyx.routing.kafka.ledger import Ledger, committed_progress, document_offsets
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.topics import require_topics
-from sardonyx.routing.records import notification, refusal
+from sardonyx.routing.records import notification, ordered_by, ordering_headers, refusal
 from sardonyx.routing.shards import Handover
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.shipping import ShippedIndex
@@ -145,7 +145,7 @@ class SparkRunner:
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
         self._join_settings = broker.joins
         self._joins = BatchJoins(
-            self._home / "population", self._home, broker.joins, settings.limits, settings.notification_ids
+            self._home / "population", self._home, broker.joins, settings.limits, broker.notification_ids
         )
         self._join_columns = WitnessColumns("payload", "document_id", "stream", "timestamp", "local_time")
         self._stuck_tasks = StuckTasks(self._spark)
@@ -449,6 +449,7 @@ class SparkRunner:
             positions={site: dict(offsets) for site, offsets in self._offsets.items()},
             handover=handover,
             key_is_id=self.settings.key_is_id,
+            topic_id=self._inputs[0].topic_id,
             joins=self._join_settings if has_joins else None,
             stale=stale,
             watermarks=watermarks,
@@ -552,10 +553,14 @@ class SparkRunner:
 
 
 def _record(row: Mapping[str, Any]) -> Record:
-    """A row of `schemas.JOINED_IN_FULL` as a record, as `Router.route` makes them."""
+    """A row of `schemas.JOINED_IN_FULL` as a record, as `Router.route` makes them.
+
+    Its documents may have different keys, or there is none, so the notifications of each subscription stay in order.
+    """
     about = {name: row[name] for name in ("document_id", "subscription_id")}
     if row["error"] is not None:
         return refusal(DeadLetter(**row["error"], **about))
     made = {name: row[name] for name in ("notification_id", "result", *JOIN_FIELDS)}
     made["due"] = row["due"] and row["due"].astimezone(UTC)
-    return notification(Notification(**about, **made, documents=tuple(row["document_ids"] or ())))
+    news = Notification(**about, **made, documents=tuple(row["document_ids"] or ()))
+    return notification(news, ordering_headers(ordered_by(news.subscription_id.encode())))

@@ -80,7 +80,9 @@ class RouteTask:
     """See `RoutingTable.withdrawn_at`."""
     history: Broadcast[History] | None = None
     """The recent edits of `here`."""
-    key_is_id: bool = True
+    key_is_id: bool = False
+    topic_id: str = ""
+    """Kafka's id of the topic `documents`."""
     joins: JoinSettings | None = None
     """None if the site has no joins."""
 
@@ -102,7 +104,9 @@ class RouteTask:
             while documents and not is_full:
                 part = next(split(documents, most, room))
                 documents = documents[len(part) :]
-                records = route(self._router(), part, self.sources, self.handover, self.key_is_id, repairer)
+                records = route(
+                    self._router(), part, self.sources, self.handover, self.key_is_id, repairer, self.topic_id
+                )
                 most = next_size(len(part), weight(records))
                 reached: dict[tuple[str, int], tuple[int, int]] = {}
                 for one in part:
@@ -136,7 +140,9 @@ class RouteTask:
         dated = (self.joins and self.joins.timestamps) or ()
         for received in (each for batch in batches for each in portions(filter(routes.is_for_here, _received(batch)))):
             # A document that comes in part satisfies no join.
-            arrived, _ = arrivals(received, self.site, self.sources, self.limits, self.key_is_id, dated)
+            arrived, _ = arrivals(
+                received, self.site, self.sources, self.limits, self.key_is_id, dated, topic_id=self.topic_id
+            )
             given = [arrival.document for arrival in arrived if not arrival.parts]
             columns = [[getattr(one, name) for one in given] for name in _DOCUMENTS.names[:-1]]
             yield pa.record_batch([*columns, [local_text(one.timestamp) for one in given]], schema=_DOCUMENTS)

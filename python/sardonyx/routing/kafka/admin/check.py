@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException
+from sardonyx.routing.kafka.admin.joins import check_joins
 from sardonyx.routing.kafka.admin.state import SHORT_S, interests, silence_s, stale_sites
 from sardonyx.routing.kafka.control.former_links import reused_topics, unrerouted
 from sardonyx.routing.kafka.control.neighbours import NO_HEARTBEAT
@@ -18,7 +19,7 @@ __all__ = ["check"]
 
 
 def check(settings: SiteSettings) -> Iterator[str]:
-    """What is wrong with a site: topics, neighbours, heartbeats, and differing links. Logs lesser risks."""
+    """What is wrong with a site: topics, neighbours, heartbeats, differing links, and joins. Logs lesser risks."""
 
     def problems(site: str) -> list[str]:
         try:
@@ -66,6 +67,8 @@ def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
     yield from _outages(settings, site, known_at, read_at)
     if site == settings.site:
         yield from (*reused_topics(settings, known_at), *unrerouted(settings, known_at))
+        if settings.topic("registrations") in there:
+            yield from check_joins(settings)
 
 
 def _other_links(settings: SiteSettings, site: str, links: Iterable[tuple[str, str]]) -> str:

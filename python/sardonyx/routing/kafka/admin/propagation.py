@@ -11,7 +11,7 @@ from typing import NamedTuple
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import Consumer, TopicPartition
 from sardonyx.routing.heartbeats import UNKNOWN, Heartbeat, expiry
-from sardonyx.routing.kafka.admin.state import SHORT_S, SILENT_S, has_workers
+from sardonyx.routing.kafka.admin.state import SHORT_S, SILENT_S, has_workers, silence_s
 from sardonyx.routing.kafka.control.announcements import HEARTBEAT, state_key
 from sardonyx.routing.kafka.settings import SiteSettings
 
@@ -20,6 +20,8 @@ __all__ = [
     "HeartbeatReader",
     "Propagation",
     "StateReader",
+    "is_running",
+    "last_heartbeat",
     "registrations_end",
     "wait_in_force",
     "wait_until_safe",
@@ -100,6 +102,24 @@ class HeartbeatReader:
     def latest(self) -> Heartbeat | None:
         """None if the site has sent none. Raises `KafkaException`."""
         return Heartbeat.from_bytes(self._state.latest())
+
+
+def last_heartbeat(settings: SiteSettings) -> Heartbeat | None:
+    """The last heartbeat of a site; None if it has sent none. Raises `KafkaException`."""
+    with closing(clients.reader(settings.cluster(), settings.group)) as consumer:
+        clients.partitions(consumer, settings.topic("interests"))  # names a missing topic or ACL
+        return HeartbeatReader(settings, consumer).latest()
+
+
+def is_running(settings: SiteSettings) -> bool:
+    """Whether a site runs now, on workers or on Spark; true also if Kafka does not say."""
+    try:
+        if has_workers(settings):
+            return True
+        heartbeat = last_heartbeat(settings)
+    except clients.KafkaException:
+        return True
+    return heartbeat is not None and heartbeat.on_spark and silence_s(settings, heartbeat, time.time()) is None
 
 
 def registrations_end(settings: SiteSettings) -> End:

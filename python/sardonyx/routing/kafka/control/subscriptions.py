@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.kafka.clients import LOG
@@ -11,7 +12,7 @@ from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.planner import Planner
 from sardonyx.routing.versions import Versions
 
-__all__ = ["LocalSubscriptions", "SampledSubscriptions", "held_by_router"]
+__all__ = ["LocalSubscriptions", "SampledSubscriptions", "held_by_router", "joins_need_spark"]
 
 
 class LocalSubscriptions:
@@ -57,10 +58,7 @@ class LocalSubscriptions:
         if self._population is not None:
             self._population.unregister(gone)
         elif joins:
-            LOG.warning(
-                "%s: joins are skipped, because their state needs one process: %s; "
-                "`sardonyx route run --spark` runs them", self._site, ", ".join(joins[:10])
-            )  # fmt: skip
+            LOG.error("%s", joins_need_spark(self._site, joins))
         for problem in dict.fromkeys(str(each) for report in reports for each in (*report.refused, *report.warnings)):
             LOG.warning("%s: %s", self._site, problem)
 
@@ -84,6 +82,15 @@ class SampledSubscriptions(LocalSubscriptions):
         elif joins or self.joins:
             self._joining.apply(changes.removing(others.ids()))
         self.joins = self._joining.joins
+
+
+def joins_need_spark(site: str, joins: Sequence[str]) -> str:
+    """The problem of a site of workers at which these joins are registered."""
+    more = f" and {len(joins) - 10:,} more" if len(joins) > 10 else ""
+    return (
+        f"{site} runs on workers, which refuse its joins: {', '.join(joins[:10])}{more}. Run the site with "
+        "`sardonyx route run --spark`, or unsubscribe the joins"
+    )
 
 
 def held_by_router(settings: SiteSettings, broker: Broker, population: Broker | None = None) -> LocalSubscriptions:

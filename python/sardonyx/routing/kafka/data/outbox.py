@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
@@ -18,7 +19,7 @@ from sardonyx.model import Document
 from sardonyx.routing.kafka.data.sizes import SizeLimits
 from sardonyx.routing.kafka.progress import INELIGIBLE
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.records import Arrival, arrivals, dead_letter, portions
+from sardonyx.routing.records import ORDERING_KEY, Arrival, arrivals, dead_letter, portions, read_ordering_key
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder, with_letter
 from sardonyx.routing.source_routes import source_routes
@@ -29,6 +30,8 @@ SHOWN = 1_000
 """Characters that are left of each text in a dead letter that would be too large."""
 
 _RECORD_BYTES = 2048
+_PARTITIONS_S = 300.0
+"""How often to look for partitions that were added to the output topics."""
 _Read = Callable[[Iterable[Received]], tuple[list[Arrival], list[Record]]]
 
 
@@ -37,13 +40,15 @@ def route(
     received: Iterable[Received],
     sources: Mapping[str, Mapping[str, Any]],
     handover: Handover | None = None,
-    key_is_id: bool = True,
+    key_is_id: bool = False,
     repairer: Repairer | None = None,
+    topic_id: str = "",
 ) -> list[Record]:
     """What records of `documents` and of links lead to; `sources` are this site's, which may change meanwhile.
 
     With a `handover` the router only forwards, and a second stage gets the documents. A record whose topic begins with
     `INELIGIBLE` is only a count for `Outbox.commit`. A `repairer` counts the repairs instead of the router's broker.
+    `key_is_id` and `topic_id` are those of `arrivals`.
     """
     routes, limits = source_routes(router.site, router.sites), router.broker.settings.limits
     read = partial(
@@ -53,6 +58,7 @@ def route(
         limits=limits,
         key_is_id=key_is_id,
         repairer=repairer or router.broker._repairer,
+        topic_id=topic_id,
     )
     records: list[Record] = []
     for detour, group in groupby(received, routes.detour):
@@ -119,6 +125,8 @@ class Outbox:
         self._topics |= {queue: settings.topic(queue) for queue in self._queues}
         self._oversized: set[bytes] = set()
         """The correlation ids (header `ticket`) of the documents that have become dead letters in this transaction."""
+        self._partition_counts: dict[str, int] = {}
+        self._count_again_at = 0.0
         cluster = settings.cluster()
         self._sizes = SizeLimits(cluster, self._topics.values())
         self._was_refused = False
@@ -148,6 +156,9 @@ class Outbox:
             else:
                 batch.append(record)
         self._sizes.reset()
+        if time.monotonic() >= self._count_again_at:
+            self._partition_counts.clear()
+            self._count_again_at = time.monotonic() + _PARTITIONS_S
         while True:
             self._was_refused, self._oversized = False, set()
             try:
@@ -195,6 +206,10 @@ class Outbox:
             correlation_id = dict(headers).get(TICKET)
             if correlation_id in self._oversized:
                 return "verdicts"
+        elif (ordering_key := read_ordering_key(dict(headers).get(ORDERING_KEY, b""))) is not None:
+            more["partition"] = ordering_key % self._partition_count(topic)
+            if not topic.startswith("link."):  # only the next site needs it
+                more["headers"] = [header for header in headers if header[0] != ORDERING_KEY]
         name = self._topics[topic]
         size = self._sizes.compressed(name, record)
         if size is None:
@@ -212,6 +227,11 @@ class Outbox:
                 self._oversized.add(correlation_id)
             return self._send(letter)
         return f"to {topic.removeprefix('link.')}" if topic.startswith(("link.", "shard.")) else topic
+
+    def _partition_count(self, topic: str) -> int:
+        if topic not in self._partition_counts:
+            self._partition_counts[topic] = len(clients.partitions(self._producer, self._topics[topic]))
+        return self._partition_counts[topic]
 
     def _delivered(self, topic: str, size: int, error: KafkaError | None, _: Message) -> None:
         """A compressed size is an estimate: if the broker disagrees, the transaction is retried with a dead letter."""

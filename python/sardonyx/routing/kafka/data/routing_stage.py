@@ -193,7 +193,9 @@ class RoutingStage(TransactionalLoop):
         self._router.stale = self._control.liveness.stale()
         self._router.watermarks = self._control.liveness.watermarks()
         sources, key_is_id = self._control.sources, self._settings.key_is_id
-        records = route(self._router, received, sources, handover, key_is_id) if received else []
+        records = (
+            route(self._router, received, sources, handover, key_is_id, topic_id=self._topic_id) if received else []
+        )
         outbox.commit(records, self.consumer, places)
         ledger.accept()
         self.progress = self.progress.moved({}, counted.counts)
