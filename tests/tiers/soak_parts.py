@@ -33,6 +33,7 @@ PARTS = {
     "sites": ["tests/routing/kafka/"],
     "sites-spark": ["tests/routing/spark/", "tests/routing/kafka/test_hub.py"],
     "sites-releases": ["tests/routing/kafka/test_beside_release", "tests/routing/test_restructuring_beside_release"],
+    "ledger": ["tests/routing/test_ledger.py"],
     "prefilter": ["tests/routing/spark/test_prefilter"],
     "growing": ["tests/routing/spark/test_growing"],
     "growing-kills": ["tests/routing/spark/test_growing.py::test_kills"],
