@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -11,6 +13,9 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, Document, Subscription
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka.admin.joins import check_joins, refused_joins
+from sardonyx.routing.records import arrivals
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
@@ -251,3 +256,35 @@ def test_an_idle_site_reports_absences_after_it_was_killed(cluster: tuple[str, k
     until(lambda: bool(absences()) or process.poll() is not None, "the absences", 600)
     assert absences() == sorted(expected), sites.errors()
     assert len(expected) == 2
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("spark_with_kafka")
+def test_equal_events_of_one_key_have_the_ids_of_workers_and_stay_in_order(cluster, tmp_path):
+    sites = Sites(tmp_path, cluster[0], [("a", "a")], 6, more={})
+    settings = sites.settings["a"]
+    topic = settings.topic("documents")
+    sites.register("a", ("orders", "/order"), Subscription("shipped", JOIN, language="xscl"))
+    orders = [f"<order><sku>{n // 2}</sku></order>" for n in range(12)]
+    ships = [f"<ship><sku>{n}</sku></ship>" for n in range(6)]
+    for second, payload in enumerate(orders + ships):
+        timestamp = (NOON + timedelta(seconds=second)).isoformat()
+        sites.admin.send(topic, [("customer", payload)], headers={"timestamp": timestamp})
+    received = map(clients.received, sites.records("a", "documents"))
+    arrived, _ = arrivals(received, settings.site, {}, topic_id=clients.topic_id(sites.admin.cluster, topic))
+    names = [one.document.document_id for one in arrived]
+
+    with sites.running_on_spark("a", tmp_path / "state", 0.2) as run:
+        until(lambda: len(sites.read("a")) >= 24 or run.done(), "the notifications", 600)
+        assert refused_joins(settings, {"another": settings.site}) == list(check_joins(settings)) == []
+    by_subscription = defaultdict(list)
+    for record in sites.records("a", "notifications"):
+        news = json.loads(record.value())
+        by_subscription[news["subscription_id"]].append((record.partition(), news["documents"], news["document_id"]))
+    assert [len({partition for partition, *_ in found}) for found in by_subscription.values()] == [1, 1]
+    assert [name for *_, name in by_subscription["orders"]] == names[:12]
+    assert [one.key().decode() for one in sites.records("a", "matched")] == names[:12]
+    pairs = [documents for _, documents, _ in by_subscription["shipped"]]
+    assert [ship for _, ship in pairs] == [names[12 + n // 2] for n in range(12)]
+    assert sorted(order for order, _ in pairs) == sorted(names[:12])
+    assert len({one["notification_id"] for one in sites.read("a")}) == 24

@@ -12,7 +12,7 @@ from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import oauth
-from sardonyx.notification_ids import IdRule, chosen_rule
+from sardonyx.notification_ids import IdRule
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, Settings
 from sardonyx.system.variables import expand
@@ -172,8 +172,7 @@ class SiteSettings(Settings, frozen=True):
 
     def for_broker(self) -> BrokerSettings:
         """The settings of the brokers that hold this site's subscriptions."""
-        rule = chosen_rule(self.notification_ids) or "with_stream"
-        return BrokerSettings(limits=self.limits, joins=self.joins, notification_ids=rule)
+        return BrokerSettings(limits=self.limits, joins=self.joins, notification_ids=self.notification_ids)
 
     def link_group(self, site: str | None = None) -> str:
         """The group by which a site, by default this one, is known in the Kafka of its neighbours."""

@@ -145,7 +145,7 @@ class SparkRunner:
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
         self._join_settings = broker.joins
         self._joins = BatchJoins(
-            self._home / "population", self._home, broker.joins, settings.limits, broker.notification_ids
+            self._home / "population", self._home, broker.joins, settings.limits, settings.notification_ids
         )
         self._join_columns = WitnessColumns("payload", "document_id", "stream", "timestamp", "local_time")
         self._stuck_tasks = StuckTasks(self._spark)
