@@ -452,7 +452,7 @@ def committed(
         time.sleep(0.1)
 
 
-def partitions(client: Consumer, topic: str, wait_s: float = WAIT_S) -> range:
+def partitions(client: Consumer | Producer, topic: str, wait_s: float = WAIT_S) -> range:
     """The partitions of a topic. Raises `KafkaException`, also if there is no such topic."""
     found = client.list_topics(topic, wait_s).topics[topic]
     if found.error is None:
