@@ -112,7 +112,8 @@ def test_documents_leave_once_and_received_ones_never(
         until(lambda: len(service.stages.supervisor.disconnected) == 1, "the offsets in matched")
 
     service = make(tmp_path, site=file)
-    admin.send(topic("matched"), [("first", "<a/>"), ("remote", "<a/>")], headers={"stream": "shop"})
+    for name in ("first", "remote"):
+        admin.send(topic("matched"), [(name, "<a/>")], headers={"document-id": name, "stream": "shop"})
     with client_of(service) as client:
         until(lambda: service.document_number("shop", "remote"), "the received document")
         assert client.portal is not None
