@@ -21,7 +21,7 @@ from sardonyx.system.yaml_files import read_mapping
 __all__ = ["TOPICS", "SiteSettings"]
 
 TOPICS: Mapping[str, str] = {
-    "documents": "documents published at this site; the key is the document's id",
+    "documents": "documents published at this site",
     "notifications": "one record for each match of a document and a subscription of this site",
     "matched": "each document that matches a filter of this site, once, wherever it was published",
     "dead-letters": "documents and subscriptions that could not be processed, with the reason",
@@ -108,12 +108,14 @@ class SiteSettings(Settings, frozen=True):
     )
     limits: Limits = Field(default_factory=Limits, description="Limits on documents and queries.")
     key_is_id: bool = Field(
-        default=True,
-        description="Whether the key is the id of a record without the header `document-id`. Turn it off if keys name "
-        "customers or sensors: the id is then made of site, partition and offset.",
+        default=False,
+        description="Whether the key is the id of a record without the header `document-id`. Turn it on only if no two "
+        "documents of a stream share a key. False: the id is made of the record's position.",
     )
     notification_ids: IdRule | None = Field(
-        default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
+        default=None,
+        description="Whether a `notification_id` depends on the stream. None: `SARDONYX_NOTIFICATION_IDS`, else "
+        "`with_stream`.",
     )
     joins: JoinSettings = Field(
         default_factory=JoinSettings, description="Event time and state limits of joins, which only Spark runs."
