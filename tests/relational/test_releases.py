@@ -257,7 +257,7 @@ def test_an_installation_outside_of_public_keeps_its_lock(installed: str) -> Non
     """Until it is installed again, its functions take the key of `public`; `update` has to wait for them."""
     sql(installed, "ALTER SCHEMA public RENAME TO own", "ALTER FUNCTION own.publish_document SET search_path = own")
     with Store(installed, schema="own") as store, ThreadPoolExecutor(1) as pool:
-        store.register_many([("new", "/new")])
+        sql(installed, "INSERT INTO own.subscription (subscription_id, query, version) VALUES ('new', '/new', 1)")
         with psycopg.connect(installed) as slow:
             slow.execute("INSERT INTO own.document (document_id, payload) VALUES ('slow', '<new/>')")
             updating = pool.submit(update, store)

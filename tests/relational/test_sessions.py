@@ -284,15 +284,17 @@ def test_inserts_pass_an_update_that_waits(postgresql_store: Store) -> None:
         with store.writing() as slow:
             slow.exec_driver_sql(INSERT, ("slow", b"<a/>"))
             store.register_many([("same path", "/a")])
-            pool.submit(update, store).result(timeout=60)
-            store.register_many([("b", "/b")])
+            with store.writing() as editing:
+                editing.exec_driver_sql(
+                    "INSERT INTO subscription (subscription_id, query, version) VALUES ('b', '/b', 1)"
+                )
             updating = pool.submit(update, store)
             while not run(store, ADVISORY_WAITS):
                 assert not updating.done()
             pool.submit(insert, store, [Document("passing", "<b/>")]).result(timeout=60)
         updating.result()
     insert(store, [Document("later", "<b/>")])
-    assert notified(store) == {"slow": ["a"], "later": ["b"]}
+    assert notified(store) == {"slow": ["a"], "passing": ["b"], "later": ["b"]}
 
 
 def test_long_tag_paths_and_long_numbers(postgresql_store: Store) -> None:

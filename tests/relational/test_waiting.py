@@ -151,7 +151,7 @@ def test_postgresql_alone_makes_the_same(postgresql_store: Store) -> None:
 
 @pytest.mark.parametrize("matches", [match_waiting, make])
 def test_postgresql_alone_leaves_them(postgresql_store: Store, matches: Callable[[Store], object]) -> None:
-    """Its trigger keeps the documents, also while the tables of matching are behind the store."""
+    """Its trigger keeps the documents, also while subscriptions get or lose their delay."""
     store = postgresql_store
     store.register_many([("now", "/a"), ("becomes-late", "/a")])
     store.register_many([("late", "/a"), ("becomes-now", "/a")], delay=SOON, delivery=Delivery(endpoint="e"))
@@ -160,11 +160,10 @@ def test_postgresql_alone_leaves_them(postgresql_store: Store, matches: Callable
     store.register_many([("becomes-now", "/a")])
     store.register_many([("becomes-late", "/a")], delay=SOON)
     insert(store, [Document("2", "<a/>")])
-    update(store)
     insert(store, [Document("3", "<a/>")])
     store.publish([Document("4", "<a/>")], store.broker())
-    # Before the last document, "becomes-now" gets the two that waited for it.
-    assert len(told(store)) == 2 + 2 + 2 + 2 + 2
+    # Before the last document, "becomes-now" gets the one that waited for it.
+    assert len(told(store)) == 2 + 2 + 2 + 1 + 2
     matches(store)
     every = ("now", "late", "becomes-now", "becomes-late")
     assert told(store) == {(document, name): 1 for document in "1234" for name in every}

@@ -87,17 +87,12 @@ def test_an_area_is_not_ignored(
     assert sql(database, LETTERS) == [("alert", "shop", "near", "unsupported")]
 
 
-def test_a_changed_payload_and_changed_subscriptions_are_reported(installed: Store, warnings_of: Warnings) -> None:
+def test_a_payload_cannot_be_changed(warnings_of: Warnings, database: str) -> None:
     upsert = f"{INSERT} ON CONFLICT (stream, document_id) DO UPDATE SET payload = excluded.payload"
-    assert [warnings_of(upsert, "d", payload) for payload in (b"<b/>", b"<b/>", b"<a/>")] == [
-        [], [], ["WARNING sardonyx: the new payload of document 'd' is not matched"],
-    ]  # fmt: skip
-    installed.register_many([("new", "/a")])
-    (warning,) = warnings_of(INSERT, "early", b"<a/>")
-    assert "without the latest changes of the subscriptions" in warning
-    update(installed)
-    assert warnings_of(INSERT, "late", b"<a/>") == []
-    assert notified(installed) == {"early": ["all"], "late": ["all", "new"]}
+    assert [warnings_of(upsert, "d", b"<b/>") for _ in range(2)] == [[], []]
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match="payload of document 'd' cannot be changed"):
+        warnings_of(upsert, "d", b"<a/>")
+    assert sql(database, "SELECT payload FROM document") == [(b"<b/>",)]
 
 
 def test_documents_that_may_be_misread_are_reported(warnings_of: Warnings) -> None:
@@ -105,8 +100,42 @@ def test_documents_that_may_be_misread_are_reported(warnings_of: Warnings) -> No
     assert warnings_of(INSERT, "latin", latin.encode("latin-1")) == []
     assert warnings_of(INSERT, "utf-8", latin.replace("ISO-8859-1", "UTF-8").encode()) == []
     assert "'converted' looks like UTF-8" in warnings_of(INSERT, "converted", latin.encode())[0]
-    defaults = b"<!DOCTYPE a [<!ATTLIST a b CDATA 'c'>]><a/>"
-    assert "'defaults' declares entities or attributes" in warnings_of(INSERT, "defaults", defaults)[0]
+
+
+def test_a_dtd_gives_the_answers_of_a_broker_or_a_dead_letter(
+    installed: Store, warnings_of: Warnings, database: str
+) -> None:
+    queries = {
+        "all": "/a",
+        "attribute": "/*[@b = 'c']",
+        "quotes": "/a[contains(@b, '\"')]",
+        "namespace": "/*[namespace-uri() = 'urn:x']",
+        "text": "/a[text() = 'xé&y']",
+    }
+    matched = [
+        "<!DOCTYPE a [<!ATTLIST a b CDATA #IMPLIED c (x | y) #IMPLIED>]><a/>",
+        "<!DOCTYPE a [<!ATTLIST a b CDATA 'd'><!ATTLIST absent b CDATA 'c'>]><a b='c'/>",
+        "<!DOCTYPE a [<!-- <!ATTLIST a b CDATA 'c'> -->]><a/>",
+        "<!DOCTYPE a [<!ATTLIST a xmlns CDATA #FIXED 'urn:x'>]><a/>",
+        "<!DOCTYPE a [<!ENTITY e '&#233;&amp;'><!ENTITY unused '<b>&other;</b>'>]><a>x&e;<![CDATA[y]]></a>",
+        """<!DOCTYPE a [<!ENTITY e '"'>]><a b="&e;"/>""",
+    ]
+    refused = {
+        "<!DOCTYPE a [<!ATTLIST a b CDATA 'c'>]><a/>": "unsupported",
+        """<!DOCTYPE a [<!ATTLIST a z CDATA ">"\n b (c | d) #FIXED "c">]><a z=''/>""": "unsupported",
+        "<!DOCTYPE a [<!ENTITY e '<b/>'>]><a>&e;</a>": "unread_entity",
+        "<!DOCTYPE a [<!ENTITY e '&#60;b/>'>]><a>&e;</a>": "unread_entity",
+        "<!DOCTYPE a [<!ENTITY e 'x'>]><a>&e;<![CDATA[&e;]]></a>": "unread_entity",
+    }
+    broker = Broker()
+    for each in (broker, installed):
+        each.register_many(list(queries.items()))
+    assert [warnings_of(INSERT, payload, payload.encode()) for payload in matched] == [[]] * len(matched)
+    for payload in refused:
+        assert "use Store.publish" in warnings_of(INSERT, payload, payload.encode())[0]
+    assert notified(installed) == {payload: broker.match(payload) for payload in matched}
+    assert {name for names in notified(installed).values() for name in names} == set(queries)
+    assert sql(database, LETTERS) == [(payload, "shop", None, kind) for payload, kind in refused.items()]
 
 
 def test_text_and_entities_are_read_as_a_broker_reads_them(
@@ -205,18 +234,6 @@ def test_text_is_a_number_only_where_xpath_says_so(installed: Store, warnings_of
         assert warnings_of(INSERT, document.document_id, document.payload.encode()) == []
     assert sql(database, "SELECT count(xpath) FROM verification")[0][0] >= len(tests) - 2
     assert notified(installed) == {each.document_id: broker.match(each) for each in documents}
-
-
-def test_subscriptions_that_are_written_in_sql_count_after_an_update(installed, warnings_of, caplog):
-    rows = "('bad', '/a[', 1), ('new', '/b', 1)"
-    warnings_of(f"INSERT INTO subscription (subscription_id, query, version) VALUES {rows}")
-    warnings_of("UPDATE subscription SET query = '/b[c]' WHERE subscription_id = 'all'")
-    (warning,) = warnings_of(INSERT, "early", b"<b/>")
-    assert "without the latest changes of the subscriptions" in warning
-    update(installed)
-    assert "invalid, and never matched: 1; the first is 'bad'" in caplog.text
-    assert warnings_of(INSERT, "late", b"<b><c/></b>") == []
-    assert notified(installed)["late"] == ["all", "new"]
 
 
 def test_a_filter_whose_numbers_libxml2_may_round_gets_a_warning(installed, warnings_of, caplog):

@@ -13,15 +13,22 @@ from typing import Any, ClassVar
 import numpy as np
 import psycopg
 import pyarrow as pa
+import sqlalchemy as sa
 
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import MATCHING, TABLES, TEMPORARY_TABLES, Table
 from sardonyx.store import Store
+from sardonyx.store.changes import Changes, read_changes
 from sardonyx.store.db import bulk, engines, sessions, wal
 from sardonyx.store.db.catalog import Catalog, Component
 from sardonyx.store.db.namespace import Lock, Namespace
 
-__all__ = ["Busy", "Connection", "Reader", "connected"]
+__all__ = ["BorrowedConnection", "Busy", "Connection", "Reader", "connected"]
+
+_ONLY_INDEXES = "; ".join(
+    f"SET LOCAL {name} = off"
+    for name in ("enable_hashjoin", "enable_mergejoin", "enable_seqscan", "enable_bitmapscan", "jit")
+)
 
 
 class Busy(Exception):  # noqa: N818
@@ -91,6 +98,10 @@ class Connection(Reader):
     @abstractmethod
     def append(self, name: str, rows: pa.Table) -> None:
         """Add rows to a lasting table."""
+
+    def changes(self, store: Store, since: int) -> AbstractContextManager[Changes]:
+        """The changes of the store's subscriptions after a version."""
+        return store.changes(since)
 
     def missing_tables(self) -> set[str]:
         """The lasting tables that do not exist yet. Raises `SettingsError` if the user has one of their names."""
@@ -274,8 +285,7 @@ class PostgresqlConnection(_StoredConnection):
         raw, namespace = engines.private_connection(store.engine), store.namespace
         super().__init__(raw, Catalog("postgresql", self.execute, namespace))
         self.keeps_temporary_tables = not sessions.is_pooled(raw)
-        disabled = ("enable_hashjoin", "enable_mergejoin", "enable_seqscan", "enable_bitmapscan", "jit")
-        self._settings = "; ".join([namespace.set_search_path(), *(f"SET LOCAL {name} = off" for name in disabled)])
+        self._settings = f"{namespace.set_search_path()}; {_ONLY_INDEXES}"
         self._executing = threading.Lock()
 
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
@@ -319,6 +329,37 @@ class PostgresqlConnection(_StoredConnection):
 
     def plan(self, select: str) -> str:
         return "\n".join(row[0] for row in self.execute(f"EXPLAIN {translated(select, self.dialect)}"))
+
+
+class BorrowedConnection(PostgresqlConnection):
+    """The end of an open transaction that has changed subscriptions. Its own transactions are savepoints."""
+
+    keeps_temporary_tables = False
+
+    def __init__(self, store: Store, connection: sa.Connection) -> None:
+        catalog = Catalog("postgresql", self.execute, store.namespace)
+        _StoredConnection.__init__(self, connection.connection.driver_connection, catalog)
+        self._borrowed = connection
+        self.execute(_ONLY_INDEXES)
+
+    def execute(self, statement: str) -> list[tuple[Any, ...]]:
+        cursor = self._raw.execute(statement)
+        return cursor.fetchall() if cursor.description else []
+
+    def changes(self, store: Store, since: int) -> AbstractContextManager[Changes]:  # noqa: ARG002
+        """As the open transaction sees them. It has locked the store's version, so nobody else changes them."""
+        return read_changes(self._borrowed, since)
+
+    @contextmanager
+    def transaction(self, writes: bool = False, patience: float = 3600) -> Iterator[None]:
+        try:
+            with self._borrowed.begin_nested():
+                if writes:
+                    self.execute(f"SET LOCAL lock_timeout = {int(patience * 1000)}")
+                    self.execute(f"SELECT pg_advisory_xact_lock({self.catalog.namespace.lock(Lock.MATCHING_TABLES)})")
+                yield
+        except (psycopg.errors.LockNotAvailable, psycopg.errors.DeadlockDetected) as error:
+            raise Busy(str(error)) from error
 
 
 def connected(store: Store) -> Connection:

@@ -15,9 +15,10 @@ from sardonyx.relational.databases import Busy, Connection
 from sardonyx.relational.expressions import standalone
 from sardonyx.store.db.components import INSTALLATION
 from sardonyx.store.db.database import MAY_ROUND, ROUNDING
+from sardonyx.store.db.namespace import Lock
 from sardonyx.subscriptions.lookups import rows_with_lookups
 
-__all__ = ["complete", "follow_paths", "forget_all", "forget_former", "is_installed"]
+__all__ = ["complete", "follow_paths", "forget_all", "forget_former", "is_installed", "match_unmatched"]
 
 _LOCK_PATHS = (
     "SELECT pg_advisory_xact_lock(substring(prosrc FROM 'lock_shared[(]([0-9]+)')::bigint) "
@@ -97,6 +98,13 @@ def follow_paths(connection: Connection, patience: float = 3600) -> None:
         "UNION ALL SELECT * FROM tag_path AS k WHERE p.last_name = '' AND k.text LIKE p.names AND k.text ~ p.pattern "
         "OFFSET 0) AS t ON CONFLICT DO NOTHING"
     )
+
+
+def match_unmatched(connection: Connection) -> None:
+    """Match the documents that have waited for this update. Call it last: their commits wait for its lock."""
+    if connection.execute("SELECT to_regprocedure('sardonyx_match_unmatched()')")[0][0]:
+        connection.execute(f"SELECT pg_advisory_xact_lock({connection.catalog.namespace.lock(Lock.UNMATCHED)})")
+        connection.execute("SELECT sardonyx_match_unmatched()")
 
 
 def _names(path: str) -> str:

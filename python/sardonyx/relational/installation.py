@@ -33,7 +33,9 @@ def statements(schema: str | None = None) -> str:
 def _script(namespace: Namespace) -> str:
     script = (files("sardonyx.relational") / "sql" / "postgresql.sql").read_text(encoding="utf-8")
     channel = "current_schema() || '.notification'" if namespace.has_own_channel else "'notification'"
-    return script.replace(":channel", channel).replace(":paths_lock", str(namespace.lock(Lock.PATHS)))
+    script = script.replace(":paths_lock", str(namespace.lock(Lock.PATHS)))
+    script = script.replace(":unmatched_lock", str(namespace.lock(Lock.UNMATCHED)))
+    return script.replace(":channel", channel)
 
 
 def _encoding_problem(catalog: Catalog) -> str | None:
@@ -67,8 +69,8 @@ def check_installing(catalog: Catalog) -> None:
 def install(store: Store) -> None:
     """Install in-database matching in a PostgreSQL store. Idempotent; call it again after an upgrade.
 
-    Everything is created in the store's schema. Concurrent inserts of documents block until it is done. Later changes
-    of the subscriptions take effect after `sardonyx.relational.update`. Thread-safe.
+    Everything is created in the store's schema. Concurrent inserts of documents block until it is done. After you
+    change the table `subscription` in SQL, call `sardonyx.relational.update`. Thread-safe.
 
     Raises `SettingsError`, before writing, for a store in SQLite, a first installation in a database that is not UTF8,
     and if an object of the user's has a name that it needs.

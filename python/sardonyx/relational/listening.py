@@ -76,9 +76,6 @@ def listen(
 
     Raises `SettingsError` where `install` was not run, and for a position that this server has not reached: one from
     before the database was restored on another.
-
-    On PostgreSQL use this and not `Store.notifications`, whose numbers are assigned before the commit: a transaction
-    that commits late has smaller ones than those that were read already.
     """
     with closing(engines.private_connection(store.engine)) as connection:
         catalog = Catalog(

@@ -4,28 +4,32 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+import sqlalchemy as sa
 
 from sardonyx import _core
 from sardonyx.model import DeadLetter
 from sardonyx.relational import embedded
-from sardonyx.relational.databases import Busy, Connection, connected
+from sardonyx.relational.databases import BorrowedConnection, Busy, Connection, connected
 from sardonyx.relational.filters import Integers, filters_of
 from sardonyx.relational.tables import CONDITIONS, DELAYED, RANGES, TABLES
 from sardonyx.store import Store
 from sardonyx.subscriptions.lookups import FUNCTION, rows_with_lookups, weakened
 
-__all__ = ["MatchingTables", "update"]
+__all__ = ["MatchingTables", "update", "updating"]
 
 _FILTERS = ("range_filter", "condition_filter")
 _MANY = 50_000
 """So many new subscriptions are worth tidying up after."""
 _PATIENCE = 1.0
 """So many seconds documents wait for another process that changes the tables; then the tables are used as they are."""
+_CHANGE_PATIENCE = 5.0
+"""So many seconds a change of subscriptions waits for other transactions, which may belong to the caller."""
 _UNUSED = 1000
 """So many subscriptions have to be removed, at least, before unused conditions are looked for."""
 _log = logging.getLogger("sardonyx")
@@ -125,7 +129,7 @@ class MatchingTables:
         # Another process may have been faster.
         since, _, removed = self._connection.state()
         done = 0
-        with self._store.changes(since) as changes:
+        with self._connection.changes(self._store, since) as changes:
             self._remove(pa.array([number for number, _ in changes.unregistered], pa.int64()))
             removed += len(changes.unregistered)
             for table in changes.registered:
@@ -147,6 +151,7 @@ class MatchingTables:
                 self._remove_unused()
             if self._is_embedded:
                 embedded.follow_paths(self._connection, patience)
+                embedded.match_unmatched(self._connection)
             return changes.version, done
 
     def _write_state(self, version: int, paths: int, removed: int) -> None:
@@ -237,7 +242,8 @@ def _decomposed(table: pa.Table) -> _core.Decomposition:
 def update(store: Store, on_progress: Callable[[int], None] | None = None, *, patience: float = 3600) -> int:
     """Bring the tables of matching in a store's own database up to date; returns the version of the store.
 
-    A `Matcher` does it by itself. With in-database matching, this has to follow every change of the subscriptions.
+    With in-database matching, call it after you change the table `subscription` in SQL. It also matches the changed
+    subscriptions with the documents that were inserted meanwhile. A `Store` and a `Matcher` need no such call.
     Raises `Busy` if other transactions block it for more than `patience` seconds. Thread-safe.
     """
     connection = connected(store)
@@ -245,3 +251,26 @@ def update(store: Store, on_progress: Callable[[int], None] | None = None, *, pa
         return MatchingTables(store, connection).update(on_progress, patience)
     finally:
         connection.close()
+
+
+@contextmanager
+def updating(store: Store) -> Iterator[Callable[[sa.Connection], None]]:
+    """A function that updates in-database matching at the end of a transaction that has changed subscriptions."""
+    added = 0
+
+    def before_commit(connection: sa.Connection) -> None:
+        nonlocal added
+        borrowed = BorrowedConnection(store, connection)
+        try:
+            with borrowed.transaction(writes=True, patience=_CHANGE_PATIENCE):
+                added += MatchingTables(store, borrowed).apply(patience=_CHANGE_PATIENCE)[1]
+        except Busy:
+            _log.warning(
+                "an open transaction keeps this change of subscriptions from in-database matching. Inserted documents "
+                "wait for the changed subscriptions until you call sardonyx.relational.update"
+            )
+
+    yield before_commit
+    if added >= _MANY:
+        with closing(connected(store)) as connection:
+            connection.tidy()

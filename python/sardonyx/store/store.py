@@ -6,7 +6,7 @@ import json
 import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, Protocol
@@ -15,7 +15,7 @@ import sqlalchemy as sa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
-from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.errors import MissingExtraError, UnknownSubscriptionError
 from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
 from sardonyx.losses import LossLog
@@ -28,8 +28,9 @@ from sardonyx.store.changes import Changes, first_with, load, read_changes
 from sardonyx.store.charsets import charset_of
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import Database, may_drain, version_of
+from sardonyx.store.db.database import Database, is_matching_installed, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
+from sardonyx.store.log_pages import LogPages
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, PublishTransaction
 from sardonyx.store.reference_data.alone import Alone
@@ -95,6 +96,7 @@ class Store(Database):
         self.lookups, self._losses = Lookups(), LossLog(is_on=True)
         self._with_lookups: StoredLookups | None = None
         super().__init__(url, schema=schema, precheck=precheck, notification_ids=notification_ids)
+        self._log_pages = LogPages(self)
         try:
             self.declare(lookups or {})
         except BaseException:
@@ -145,8 +147,9 @@ class Store(Database):
         ...     len(store), [letter.subscription_id for letter in report.refused]
         (1, ['2'])
         """
-        registration = Registration(self, RegistrationPolicy(judge, lookups=self.lookups), delivery, delay)
-        report = registration.run(subscriptions, defaults, part_rows, on_progress)
+        with self._updating_matching() as update:
+            policy = RegistrationPolicy(judge, lookups=self.lookups, before_commit=update)
+            report = Registration(self, policy, delivery, delay).run(subscriptions, defaults, part_rows, on_progress)
         switched_off = [warning for warning in report.warnings if isinstance(warning, SwitchWarning)]
         left_out = [warning for warning in report.warnings if type(warning) is LoggedWarning]
         doubtful = [warning for warning in report.warnings if not isinstance(warning, LoggedWarning)]
@@ -163,7 +166,19 @@ class Store(Database):
         ...     store.unregister(["1", "2"])
         ['2']
         """
-        return unregister(self, checked_ids(subscription_ids))
+        with self._updating_matching() as update:
+            return unregister(self, checked_ids(subscription_ids), update)
+
+    def _updating_matching(self) -> AbstractContextManager[Callable[[sa.Connection], None] | None]:
+        """With in-database matching, the function that applies a change of subscriptions before it is committed."""
+        if not is_matching_installed(self):
+            return nullcontext()
+        try:
+            from sardonyx.relational.population import updating
+        except MissingExtraError as error:
+            logging.getLogger("sardonyx").warning("this change waits for sardonyx.relational.update, since %s", error)
+            return nullcontext()
+        return updating(self)
 
     @contextmanager
     def changes(self, since: int = 0) -> Iterator[Changes]:
@@ -304,7 +319,11 @@ class Store(Database):
         return Alone(subscription, settings, self.lookups).explain(given)
 
     def notifications(self, after: int = 0, limit: int = 1000) -> list[tuple[int, Notification]]:
-        """Up to `limit` notifications after the cursor `after`, each with its number, in ascending order."""
+        """Up to `limit` notifications after the cursor `after`, each with its number, in ascending order.
+
+        On PostgreSQL, the list ends before a number that an open transaction may still commit, so a cursor skips
+        nothing. A replica cannot see open transactions, and raises `SettingsError` at such a number.
+        """
         columns = tables.notification.c
         fields = (
             columns.document,
@@ -314,9 +333,7 @@ class Store(Database):
             columns.notification_id,
             columns.details,
         )
-        asked = sa.select(columns.number, *fields).where(columns.number > after).order_by(columns.number).limit(limit)
-        with self.reading() as connection:
-            rows = connection.execute(asked).all()
+        with self._log_pages.read(sa.select(columns.number, *fields), after, limit) as (connection, rows):
             found = as_notifications(connection, self.notification_ids, rows)
         return [(row.number, each) for row, each in zip(rows, found, strict=True)]
 

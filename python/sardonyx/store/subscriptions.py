@@ -498,7 +498,9 @@ def _summary(orphaned: Sequence[str]) -> list[str]:
     return [first + others for first in orphaned[:1]]
 
 
-def unregister(database: Database, names: Sequence[str]) -> list[str]:
+def unregister(
+    database: Database, names: Sequence[str], before_commit: Callable[[sa.Connection], None] | None = None
+) -> list[str]:
     """Remove subscriptions in one transaction; returns the ids that were not there."""
     storable = list(dict.fromkeys(filter(is_storable, names)))
     known, gone = tables.subscription.c, tables.unregistered
@@ -518,6 +520,8 @@ def unregister(database: Database, names: Sequence[str]) -> list[str]:
         ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
         absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))
         missing, orphaned = set(connection.scalars(absent)), orphans.settle()
+        if before_commit is not None:
+            before_commit(connection)
     for warning in _summary(orphaned):
         _log.warning("%s", warning)
     return [name for name in names if name in missing or not is_storable(name)]

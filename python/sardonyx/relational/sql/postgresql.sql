@@ -57,6 +57,15 @@ CREATE TABLE IF NOT EXISTS verification (
     xpath text
 );
 
+-- Documents that were inserted while the tables of matching had `applied_version`, and the store a later one. They wait
+-- for the subscriptions that changed in between, of which none had a number above `last_subscription`.
+CREATE TABLE IF NOT EXISTS sardonyx_unmatched (
+    documents bigint[] NOT NULL,
+    applied_version bigint NOT NULL,
+    store_version bigint NOT NULL,
+    last_subscription bigint NOT NULL
+);
+
 -- The transaction that made a notification is part of a listener's position.
 -- ALTER TABLE would wait for all readers even if the column is there.
 DO $$ BEGIN
@@ -79,6 +88,8 @@ DECLARE
     encoding text;
     source text;
     content xml;
+    entity text[];
+    literal_parts text;
 BEGIN
     IF substring(payload FROM 1 FOR 3) = decode('efbbbf', 'hex') THEN
         payload := substring(payload FROM 4);
@@ -98,7 +109,24 @@ BEGIN
     END;
     source := convert_from(payload, coalesce(encoding, 'UTF8'));
     content := xmlparse(DOCUMENT source);
-    IF strpos(source, '<![CDATA[') = 0 OR strpos(source, '<!ENTITY') > 0 THEN
+    -- To xpath() the text of an entity is no text node. So an entity is written out if that means the same everywhere.
+    IF strpos(source, '<!ENTITY') > 0 THEN
+        literal_parts := ARRAY(SELECT (regexp_matches(source, '<![[]CDATA[[].*?]]>', 'g'))[1])::text;
+        FOR entity IN
+            SELECT regexp_matches(
+                regexp_replace(source, '<!--.*?-->', '', 'g'),
+                '<!ENTITY[[:space:]]+([^%[:space:]]+)[[:space:]]+(?:"([^"]*)"|''([^'']*)'')', 'g'
+            )
+        LOOP
+            entity := ARRAY['&' || entity[1] || ';', coalesce(entity[2], entity[3])];
+            CONTINUE WHEN strpos(literal_parts, entity[1]) > 0 OR entity[1] ~ '^&(amp|lt|gt|quot|apos);'
+                OR entity[2] ~ '[<%]|&(?!#|amp;|lt;|gt;|quot;|apos;)|&#0*(9|10|13|38|60);|&#x0*([9aAdD]|26|3[cC]);';
+            source := replace(source, entity[1], replace(replace(replace(
+                entity[2], '"', '&quot;'), '''', '&apos;'), '>', '&gt;'));
+        END LOOP;
+        content := xmlparse(DOCUMENT source);
+    END IF;
+    IF strpos(source, '<![CDATA[') = 0 OR source ~ '<!ENTITY[^"''>]*("[^"]*|''[^'']*)<![[]CDATA' THEN
         RETURN content;
     END IF;
     -- To libxml2 a CDATA section is a text node of its own, whereas XPath joins it with the text around it. So the
@@ -194,17 +222,42 @@ DECLARE
     markup text;
 BEGIN
     content := document_content(payload);
-    -- libxml2 leaves out the text of an entity that only an external DTD or file could give.
     IF position('<!DOCTYPE'::bytea IN payload) > 0 THEN
         markup := regexp_replace(content::text, '<![[]CDATA[[].*?]]>', '', 'g');
         markup := regexp_replace(markup, '<!--.*?-->', '', 'g');
         markup := regexp_replace(markup, '<[?].*?[?]>', '', 'g');
+        -- libxml2 hides the entities that `document_content` has not written out.
         RETURN QUERY
-        SELECT NULL::text, format('the text of the entity ''%s'' is not in the document', u.name[1]), 'unread_entity'
-        FROM regexp_matches(markup, '&([^#;&<>="''[:space:]]+);', 'g') AS u (name)
-        WHERE u.name[1] NOT IN ('amp', 'lt', 'gt', 'quot', 'apos') AND u.name NOT IN (
-            SELECT regexp_matches(markup, '<!ENTITY[[:space:]]+([^%[:space:]]+)[[:space:]]+["'']', 'g')
-        )
+        SELECT NULL::text, format(
+            CASE WHEN u.name IN (
+                SELECT regexp_matches(markup, '<!ENTITY[[:space:]]+([^%[:space:]]+)[[:space:]]+["'']', 'g')
+            ) THEN 'in-database matching cannot expand the entity ''%s'': expand it first, or use Store.publish'
+            ELSE 'the text of the entity ''%s'' is not in the document' END, u.name[1]
+        ), 'unread_entity'
+        FROM regexp_matches(
+            regexp_replace(markup, '<!ENTITY([^"''>]|"[^"]*"|''[^'']*'')*>', '', 'g'),
+            '&([^#;&<>="''[:space:]]+);', 'g'
+        ) AS u (name)
+        WHERE u.name[1] NOT IN ('amp', 'lt', 'gt', 'quot', 'apos')
+        LIMIT 1;
+        IF FOUND THEN
+            RETURN;
+        END IF;
+        -- Of the default attributes of a DTD, it adds only those that declare namespaces.
+        RETURN QUERY
+        SELECT NULL::text, format(
+            'in-database matching cannot add the DTD''s default for the attribute ''%s'' of ''%s'': '
+            'write the attribute into the document, or use Store.publish', a.name[1], l.list[1]
+        ), 'unsupported'
+        FROM regexp_matches(
+            markup, '<!ATTLIST[[:space:]]+([^[:space:]"''>]+)([[:space:]](?:[^"''>]|"[^"]*"|''[^'']*'')*)>', 'g'
+        ) AS l (list)
+        CROSS JOIN LATERAL regexp_matches(
+            l.list[2], '([^[:space:]"'']+)[[:space:]]+(?:[A-Z]+|(?:NOTATION[[:space:]]+)?[(][^)]*[)])'
+            '[[:space:]]+(?:#FIXED[[:space:]]+)?(?:"[^"]*"|''[^'']*'')', 'g'
+        ) AS a (name)
+        WHERE a.name[1] !~ '^xmlns(:|$)'
+            AND xpath_exists(format('//*[name() = "%s"][not(@*[name() = "%s"])]', l.list[1], a.name[1]), content)
         LIMIT 1;
         IF FOUND THEN
             RETURN;
@@ -499,17 +552,19 @@ DECLARE
     told bigint;
     -- A transaction that has sent a NOTIFY cannot be prepared.
     notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
-    earliest bigint;
     queued bigint;
-    is_outdated boolean;
+    earliest bigint;
+    -- The version of the tables of matching; null unless they lack a new or changed subscription.
+    applied bigint;
+    last_subscription bigint;
     doubtful record;
     letters bigint := 0;
     first_letter text;
 BEGIN
     IF TG_OP = 'UPDATE' THEN
-        RAISE WARNING 'sardonyx: the new payload of document % is not matched', quote_literal(NEW.document_id)
-            USING HINT = 'Insert it under a new document_id, or delete the document and insert it again.';
-        RETURN NULL;
+        RAISE feature_not_supported USING MESSAGE = format(
+            'sardonyx: the payload of document %L cannot be changed, because only an INSERT is matched', OLD.document_id
+        ), HINT = 'Insert it under a new document_id, or delete the document and insert it again.';
     END IF;
     -- A process of Sardonyx that publishes has matched its documents already.
     IF current_setting('sardonyx.is_publishing', true) = 'yes'
@@ -527,26 +582,14 @@ BEGIN
             ORDER BY i.place;
         END LOOP;
     END IF;
-    SELECT least(m.version, s.version), m.version < s.version INTO earliest, is_outdated
-    FROM store AS s, matching_state AS m;
-    IF is_outdated THEN
-        RAISE WARNING 'sardonyx: these documents are matched without the latest changes of the subscriptions'
-            USING HINT = 'Call sardonyx.relational.update(store) after each change.';
-    END IF;
+    SELECT s.version, CASE WHEN (SELECT max(k.version) FROM subscription AS k) > m.version THEN m.version END,
+        (SELECT max(k.number) FROM subscription AS k)
+    INTO earliest, applied, last_subscription FROM store AS s, matching_state AS m;
     FOR doubtful IN
-        SELECT i.document_id, i.payload, k.has_declarations, k.has_encoding FROM inserted AS i CROSS JOIN LATERAL (
-            SELECT position('<!ENTITY'::bytea IN i.payload) + position('<!ATTLIST'::bytea IN i.payload) > 0,
-                encode(substring(i.payload FROM 1 FOR 200), 'escape')
-                    ~* '^<[?]xml[^>]*[[:space:]]encoding[[:space:]]*=[[:space:]]*["''](?!utf-?8|us-ascii|ascii)'
-        ) AS k (has_declarations, has_encoding)
-        WHERE k.has_declarations OR k.has_encoding
+        SELECT i.document_id, i.payload FROM inserted AS i
+        WHERE encode(substring(i.payload FROM 1 FOR 200), 'escape')
+            ~* '^<[?]xml[^>]*[[:space:]]encoding[[:space:]]*=[[:space:]]*["''](?!utf-?8|us-ascii|ascii)'
     LOOP
-        IF doubtful.has_declarations THEN
-            RAISE WARNING 'sardonyx: document % declares entities or attributes, so filters may miss it',
-                quote_literal(doubtful.document_id)
-                USING HINT = 'PostgreSQL reads neither default attributes nor elements in entities. Use Store.publish.';
-        END IF;
-        CONTINUE WHEN NOT doubtful.has_encoding;
         BEGIN
             IF length(doubtful.payload, 'UTF8') < octet_length(doubtful.payload) THEN
                 RAISE WARNING 'sardonyx: document % looks like UTF-8, but is read in the encoding that it declares',
@@ -564,7 +607,10 @@ BEGIN
         ) AS i GROUP BY i.part ORDER BY i.part
     LOOP
         WITH found AS MATERIALIZED (
-            SELECT * FROM matching_subscriptions(part, false, false)
+            SELECT * FROM matching_subscriptions(part, false, false) AS m
+            WHERE applied IS NULL OR NOT EXISTS (
+                SELECT FROM subscription AS k WHERE k.number = m.number AND k.version > applied OFFSET 0
+            )
         ), letter AS (
             INSERT INTO dead_letter (document, document_id, stream, subscription_id, kind, message)
             SELECT f.document, d.document_id, d.stream, s.subscription_id, f.kind, f.message
@@ -590,6 +636,9 @@ BEGIN
             coalesce(first_letter, (SELECT format('%L: %s', l.document_id, l.message) FROM letter AS l LIMIT 1))
         INTO told, letters, first_letter
         FROM (SELECT DISTINCT document FROM notified) AS n WHERE notifies;
+        IF applied IS NOT NULL THEN
+            INSERT INTO sardonyx_unmatched VALUES (part, applied, earliest, last_subscription);
+        END IF;
     END LOOP;
     IF letters > 0 THEN
         RAISE WARNING 'sardonyx: new dead letters: %; the first is of document %', letters, first_letter
@@ -608,6 +657,74 @@ BEGIN
     -- A trigger of the user's may have removed the document.
     CROSS JOIN LATERAL (SELECT FROM document AS k WHERE k.number = i.number OFFSET 0) AS stored
     WHERE d.least_delay IS NOT NULL;
+    RETURN NULL;
+END
+$$;
+
+-- Makes the notifications of the documents in `sardonyx_unmatched` whose subscriptions have reached the tables of matching.
+-- `sardonyx.relational.update` calls it last, with the lock that `sardonyx_unmatched_committed` takes.
+CREATE OR REPLACE FUNCTION sardonyx_match_unmatched() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET jit = off AS $$
+DECLARE
+    waiting record;
+    part bigint[];
+    told bigint;
+    notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
+BEGIN
+    FOR waiting IN
+        SELECT u.ctid AS place, u.* FROM sardonyx_unmatched AS u
+        WHERE u.store_version <= (SELECT version FROM matching_state) ORDER BY u.documents[1] FOR UPDATE SKIP LOCKED
+    LOOP
+        part := ARRAY(SELECT number FROM document WHERE number = ANY (waiting.documents) FOR KEY SHARE);
+        WITH found AS MATERIALIZED (
+            SELECT m.document, d.document_id, d.stream, s.subscription_id, s.endpoint, m.kind, m.message
+            FROM (VALUES (false), (true)) AS v (is_delayed)
+            CROSS JOIN LATERAL matching_subscriptions(part, v.is_delayed, false) AS m
+            CROSS JOIN LATERAL (SELECT * FROM subscription AS k WHERE k.number = m.number OFFSET 0) AS s
+            CROSS JOIN LATERAL (
+                SELECT k.document_id, k.stream FROM document AS k WHERE k.number = m.document OFFSET 0
+            ) AS d
+            WHERE s.version > waiting.applied_version AND s.number <= waiting.last_subscription
+                -- `match_waiting` has the subscriptions that had a delay when the document came.
+                AND NOT EXISTS (
+                    SELECT FROM delayed_subscription AS k WHERE k.subscription_id = s.subscription_id
+                        AND k.version <= waiting.store_version AND k.until_version > waiting.store_version
+                )
+                -- A subscription that was changed after the document came may have been matched at once.
+                AND NOT EXISTS (
+                    SELECT FROM notification AS k
+                    WHERE k.document = m.document AND k.subscription_id = s.subscription_id OFFSET 0
+                )
+        ), letter AS (
+            INSERT INTO dead_letter (document, document_id, stream, subscription_id, kind, message)
+            SELECT f.document, f.document_id, f.stream, f.subscription_id, f.kind, f.message FROM found AS f
+            WHERE f.kind IS NOT NULL AND NOT EXISTS (
+                SELECT FROM dead_letter AS k WHERE k.document = f.document AND k.subscription_id = f.subscription_id
+            )
+            ORDER BY f.document, f.subscription_id
+        ), notified AS (
+            INSERT INTO notification (document, document_id, subscription_id, endpoint)
+            SELECT f.document, f.document_id, f.subscription_id, f.endpoint FROM found AS f
+            WHERE f.kind IS NULL ORDER BY f.document, f.subscription_id
+            RETURNING document
+        )
+        SELECT count(pg_notify(:channel, n.document::text)::text) INTO told
+        FROM (SELECT DISTINCT document FROM notified) AS n WHERE notifies;
+        DELETE FROM sardonyx_unmatched WHERE ctid = waiting.place;
+    END LOOP;
+END
+$$;
+
+-- An update cannot see the waiting documents of an open transaction. With the lock, either the update commits first and
+-- the documents are matched here, or they commit first and the update finds them.
+CREATE OR REPLACE FUNCTION sardonyx_unmatched_committed() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock_shared(:unmatched_lock);
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        -- It fails, to be tried again, if this transaction cannot see an update that has committed.
+        PERFORM FROM matching_state FOR SHARE SKIP LOCKED;
+    ELSIF NEW.store_version <= (SELECT version FROM matching_state) THEN
+        PERFORM sardonyx_match_unmatched();
+    END IF;
     RETURN NULL;
 END
 $$;
@@ -713,15 +830,18 @@ BEGIN
     FOREACH own IN ARRAY ARRAY[
         'tag_path_numbers(text[])', 'document_nodes(bytea, text)', 'find_matches(bigint[], boolean, boolean)',
         'matching_subscriptions(bigint[], boolean, boolean)', 'notifications_of(bigint)', 'publish_document()',
-        'match_waiting()'
+        'match_waiting()', 'sardonyx_match_unmatched()', 'sardonyx_unmatched_committed()'
     ] LOOP
         EXECUTE format('ALTER FUNCTION %s SET search_path = %I, pg_temp', own, current_schema());
     END LOOP;
 END $$;
 -- Otherwise anybody could attach it to a table of his own, and make notifications.
-REVOKE EXECUTE ON FUNCTION publish_document() FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION publish_document(), sardonyx_unmatched_committed() FROM PUBLIC;
 
 CREATE OR REPLACE TRIGGER publish_document AFTER INSERT ON document REFERENCING NEW TABLE AS inserted
 FOR EACH STATEMENT EXECUTE FUNCTION publish_document();
 CREATE OR REPLACE TRIGGER sardonyx_payload_updated AFTER UPDATE OF payload ON document
 FOR EACH ROW WHEN (OLD.payload <> NEW.payload) EXECUTE FUNCTION publish_document();
+DROP TRIGGER IF EXISTS sardonyx_unmatched_committed ON sardonyx_unmatched;
+CREATE CONSTRAINT TRIGGER sardonyx_unmatched_committed AFTER INSERT ON sardonyx_unmatched DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW EXECUTE FUNCTION sardonyx_unmatched_committed();

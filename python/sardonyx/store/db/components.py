@@ -34,6 +34,7 @@ INSTALLATION = Component(
         "path_pattern": ["path", "last_name", "names", "pattern", "selects_text"],
         "path_match": ["tag_path", "path", "use"],
         "verification": ["number", "xpath"],
+        "sardonyx_unmatched": ["documents", "applied_version", "store_version", "last_subscription"],
     },
     relations=[
         "delayed_subscription",
@@ -53,11 +54,13 @@ INSTALLATION = Component(
         "notifications_of",
         "number_key",
         "publish_document",
+        "sardonyx_match_unmatched",
+        "sardonyx_unmatched_committed",
         "sardonyx_verifiable",
         "tag_path_numbers",
         "xpath_answer",
         "xpath_number",
     ],
-    triggers=["publish_document", "sardonyx_payload_updated"],
+    triggers=["publish_document", "sardonyx_payload_updated", "sardonyx_unmatched_committed"],
 )
 """What `sardonyx.relational.install` creates. The service looks for it too, without needing that package."""

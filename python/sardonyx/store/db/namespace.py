@@ -25,6 +25,7 @@ class Lock(IntEnum):
     QUARANTINE = 7305806228
     REFERENCES = 7305806229
     SETTINGS = 7305806230
+    UNMATCHED = 7305806231
 
 
 @dataclass(frozen=True, slots=True)
