@@ -107,7 +107,7 @@ class _Way:
             payload="xml", document_id="n", timestamp="n", joins_on=joins_on,
         )  # fmt: skip
         self.query = self.each.attach(
-            spark.readStream.schema("n long, xml binary").parquet(str(self._home / "in"))
+            spark.readStream.option("maxFileAge", "36500d").schema("n long, xml binary").parquet(str(self._home / "in"))
         ).start()
 
     def step(self, count: int = BATCH) -> None:

@@ -123,7 +123,7 @@ def _write(folder: Path, number: int, items: list[bytes], moments: pa.Array) -> 
 
 def _stream(spark: SparkSession, place: Path) -> DataFrame:
     schema = spark.read.parquet(str(place)).schema
-    return spark.readStream.schema(schema).option("maxFilesPerTrigger", 1).parquet(str(place))
+    return spark.readStream.schema(schema).options(maxFilesPerTrigger=1, maxFileAge="36500d").parquet(str(place))
 
 
 def _run(documents: DataFrame, checkpoint: Path, on_batch: Any) -> Any:

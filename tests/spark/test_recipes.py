@@ -83,6 +83,6 @@ def test_split_events_are_joined_in_a_table_and_in_a_stream(spark, tmp_path):
         joins=JoinSettings(timestamps=times.timestamps, lateness="1 h"),
         **columns,
     )
-    stream = spark.readStream.schema(messages.schema).parquet(folder)
+    stream = spark.readStream.option("maxFileAge", "36500d").schema(messages.schema).parquet(folder)
     each.attach(split(stream)).trigger(availableNow=True).start().awaitTermination()
     assert sorted(found) == expected

@@ -60,7 +60,6 @@ def read(
     notification_ids: IdRule | None = None,
     filesystem: FileSystem | None = None,
     options: Mapping[str, str] | None = None,
-    all_files: bool = False,
     partition_columns: Mapping[str, str] | None = None,
     path_column: str | None = None,
     spark: SparkSession | None = None,
@@ -100,11 +99,11 @@ def read(
 
     **Streams.** With `streaming`, the result is a stream of the new files in one folder or pattern, which continues
     from its query's checkpoint. `options` are those of Spark's file sources, such as `maxFilesPerTrigger`. For streams,
-    such options and Hadoop, Spark lists the files. Then no file is cut, and Spark skips empty files and names that
-    start with `_`, unless you set `all_files`, which needs classic Spark. A stream reads each name once, so it also
-    skips later changes. A warning names all these files, and each option without effect.
-    For that, a stream adds a listener to the session, and folders `sardonyx-source-*` to its checkpoint. On Spark
-    Connect, URIs need a `filesystem` for these warnings, and changes are noticed only while the client runs.
+    such options and Hadoop, Spark lists the files, and no file is cut. A stream reads each name once, so a file that is
+    replaced gives a row with an error. For that, a stream adds a listener to the session, and folders
+    `sardonyx-source-*` to its checkpoint. A warning names hidden files, and each option without effect. On Spark
+    Connect, Spark's listing also skips empty files, replaced files and names that start with `_`, with a warning. URIs
+    need a `filesystem` for that warning, and replacements are noticed only while the client runs.
 
     Raises `FileNotFoundError` if a path names nothing, what `prepare` raises, and `SettingsError` for a wrong argument
     or a Delta table. For tables with a transaction log, use `field_reader` or `matcher`. Thread-safe.
@@ -151,5 +150,5 @@ def read(
         )  # fmt: skip
     source = FileSource(splits, has_paths=has_paths, growth=1 if subscriptions is None else EXPANSION)
     with described("listing files", spark):
-        rows = files.map(source, task, layout.schema, all_files=all_files)
+        rows = files.map(source, task, layout.schema)
     return file_columns.add(rows, f"{quoted(error_column)} IS NOT NULL")

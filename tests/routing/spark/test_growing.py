@@ -305,6 +305,7 @@ servers, topic, checkpoint, mode = sys.argv[1:]
 spark = local_session(1)
 spark.conf.set("spark.sql.streaming.noDataProgressEventInterval", "1s")
 options = {"startingOffsets": "latest" if mode == "skips" else "earliest", "failOnDataLoss": mode != "lossy"}
+options["kafka.isolation.level"] = "read_committed"
 reader = spark.readStream.format("kafka").option("kafka.bootstrap.servers", servers).option("subscribe", topic)
 each = publish_each_batch("service.yaml", "job", payload="value", document_id="key", timestamp="timestamp")
 if mode == "dies":

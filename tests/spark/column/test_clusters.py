@@ -58,7 +58,8 @@ if sys.argv[1] == "connect":
     each = match_each_batch(
         f"{here}/rules.jsonl", f"{here}/state", write, payload="payload", document_id="id", write_joined=keep
     )
-    stream = spark.readStream.option("maxFilesPerTrigger", 1).json(f"{here}/in", "id long, payload string")
+    reader = spark.readStream.options(maxFilesPerTrigger=1, maxFileAge="36500d")
+    stream = reader.json(f"{here}/in", "id long, payload string")
     writer = stream.writeStream.foreachBatch(each).option("checkpointLocation", f"{here}/state")
     writer.trigger(availableNow=True).start().awaitTermination()
     with open("dump.xml", "w") as file:

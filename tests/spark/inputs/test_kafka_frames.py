@@ -101,7 +101,7 @@ def test_named_columns_keep_their_id_and_stream_and_get_the_time_of_the_record(s
     assert caplog.text.count("names no timestamp") == 1
 
 
-def test_mistakes_are_named(spark, tmp_path, caplog):
+def test_mistakes_are_named(spark, tmp_path):
     arguments, records = (lambda: (1, [("all", "/*")]), tmp_path, lambda *_: None), records_of(spark, [])
     with pytest.raises(TypeError, match="document_id is missing"):
         match_each_batch(*arguments, payload="value")
@@ -110,6 +110,3 @@ def test_mistakes_are_named(spark, tmp_path, caplog):
         match.attach(records.drop("partition"))
     with pytest.raises(SettingsError, match="has a column 'stream' already"):
         match(records.withColumnRenamed("key", "stream"), 0)
-    for batch_id in range(2):
-        match(records.drop("headers"), batch_id)
-    assert caplog.text.count("includeHeaders") == 1

@@ -1,4 +1,4 @@
-"""A pipeline reads files of any age, and names those that Spark skips."""
+"""A pipeline reads files of any age, refuses replaced files, and names the files that it leaves out."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 pytest.importorskip("pyspark")
+from pyspark.errors import StreamingQueryException
+
 from sardonyx.cli.places import check_source
+from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run_pipeline, skipped_files
 from sardonyx.spark.pipeline.advice import lossy_options
 from sardonyx.spark.settings import SourceSettings
@@ -37,6 +40,11 @@ def pipeline(folder, source, **changes) -> PipelineSettings:
 
 def notified(spark, folder) -> list[str]:
     return sorted(row.document_id for row in read_results(spark, folder / "out").where("error IS NULL").collect())
+
+
+def refused(spark, folder) -> list[str]:
+    letters = read_results(spark, folder / "out").where("error.message LIKE 'the file has changed%'")
+    return sorted(row.document_id for row in letters.collect())
 
 
 def told(caplog) -> dict[str, list[str]]:
@@ -67,19 +75,59 @@ def test_a_stream_that_ignored_old_files_takes_them_up_and_repeats_nothing(spark
     assert told(caplog) == {}
 
 
-@pytest.mark.parametrize("options", [{}, {"MaxFileAge": "7d"}])
-def test_a_stream_of_the_user_is_warned_of_the_default_age(spark, tmp_path, caplog, options):
+def test_a_stream_of_the_user_must_state_the_age_of_files(spark, tmp_path, caplog):
     for name in ("a.xml", "_b.xml"):
         dated(tmp_path / "in", name, 0)
     dated(tmp_path, "s.txt", 0, "/order\n")
+    found = []
     each = match_each_batch(
-        tmp_path / "s.txt", tmp_path / "state", lambda *_: None, payload="value", document_id="value"
+        tmp_path / "s.txt",
+        tmp_path / "state",
+        lambda rows, _: found.append(rows.count()),
+        payload="value",
+        document_id="value",
     )
-    each.attach(spark.readStream.options(**options).text(f"{tmp_path}/in")).trigger(
-        availableNow=True
-    ).start().awaitTermination()
-    assert caplog.text.count(f"{tmp_path}/in that are seven days older") == (not options)
-    assert told(caplog) == {"hidden": [f"{tmp_path}/in/_b.xml"]}
+    lines = spark.readStream.text(f"{tmp_path}/in")
+    with pytest.raises(SettingsError, match="option maxFileAge"):
+        each.attach(lines)
+    writer = lines.writeStream.foreachBatch(each).trigger(availableNow=True)
+    with pytest.raises(StreamingQueryException, match="option maxFileAge"):
+        writer.start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
+    lines = spark.readStream.option("MaxFileAge", "7d").text(f"{tmp_path}/in")
+    each.attach(lines).trigger(availableNow=True).start().awaitTermination()
+    assert (found, told(caplog)) == ([1], {"hidden": [f"{tmp_path}/in/_b.xml"]})
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_a_replaced_file_is_one_dead_letter(spark, tmp_path, caplog, is_remote):
+    inbox = tmp_path / "in"
+    root, options = mount(tmp_path) if is_remote else (tmp_path, {})
+    settings = pipeline(tmp_path, {"path": f"{root}/in", "options": options | {"pathGlobFilter": "*.xml"}})
+    dated(inbox, "kept.xml", 3)
+    for days_ago in (3, 2):
+        dated(inbox / "_deep", "é 100%.xml", days_ago)
+        run_pipeline(settings, spark=spark)
+    for commit in tmp_path.glob("state/commits/*1*"):
+        commit.unlink()
+    (inbox / "_deep" / "é 100%.xml").rename(tmp_path / "away")  # the replay does not need the file
+    run_pipeline(settings, spark=spark)
+    (tmp_path / "away").rename(inbox / "_deep" / "é 100%.xml")
+    run_pipeline(settings, spark=spark)
+    assert notified(spark, tmp_path) == ["_deep/é 100%.xml", "kept.xml"]
+    assert refused(spark, tmp_path) == ["_deep/é 100%.xml"]
+    assert "changed" not in told(caplog)
+
+
+def test_a_file_that_was_put_aside_is_not_read_again(spark, tmp_path):
+    dated(inbox := tmp_path / "in", "a.xml", 1)
+    run_pipeline(settings := pipeline(tmp_path, str(inbox)), spark=spark)
+    (inbox / "_done").mkdir()
+    (inbox / "a.xml").rename(inbox / "_done" / "a.xml")
+    with pytest.raises(SettingsError, match=r"would read it again as .*/_done/a\.xml"):
+        run_pipeline(settings, spark=spark)
+    (inbox / "_done").rename(inbox / ".done")
+    run_pipeline(settings, spark=spark)
+    assert notified(spark, tmp_path) == ["a.xml"]
 
 
 def test_the_files_that_a_reader_of_the_user_skips(spark, tmp_path):
@@ -140,11 +188,10 @@ def test_skipped_names_are_reported(spark, tmp_path, caplog, is_stream):
     check_source(f"{inbox}/*.xml", is_stream)
     check_source(f"{inbox}/**/a.xml", is_stream)
     run_pipeline(pipeline(tmp_path, source, **({} if is_stream else {"checkpoint": None})), spark=spark)
-    assert notified(spark, tmp_path) == ["a.xml"]
+    assert notified(spark, tmp_path) == ["_4711.xml", "_staging/d.xml", "a.xml"]
     assert told(caplog) == {
-        "hidden": [".b.xml", "_4711.xml", "_staging"],
+        "hidden": [".b.xml"],
         "unfinished": ["c.xml._COPYING_"],
-        "empty": ["deep/é 100%.xml"],
         "unreadable": ["link.xml"],
     }
 
@@ -168,7 +215,7 @@ def test_the_report_is_what_spark_leaves_out_of_a_remote_table(spark, tmp_path, 
     assert set(names) - {row.name for row in read} == {name for each in expected.values() for name in each}
 
 
-def test_a_running_stream_reports_a_replaced_file_but_not_a_slowly_written_one(spark, tmp_path, caplog, monkeypatch):
+def test_a_running_stream_refuses_a_replaced_file_but_not_a_slowly_written_one(spark, tmp_path, caplog, monkeypatch):
     monkeypatch.setattr(checks, "CHECK_INTERVAL_S", 0.0)
     monkeypatch.setattr(checks, "_PAUSE_FACTOR", 0)
     inbox, reports = tmp_path / "in", []
@@ -200,12 +247,11 @@ def test_a_running_stream_reports_a_replaced_file_but_not_a_slowly_written_one(s
         wait_until(lambda: bool(spark.streams.active) or running.done(), 200, "the stream")
         try:
             drop(inbox, "1 report.xml", "<order new=''/>")
-            wait_until(lambda: "Spark skips" in caplog.text, 200, "the warning")
+            wait_until(lambda: len(reports) > 3, 200, "the dead letter")
         finally:
             spark.streams.active[0].stop()
         running.result()
-    assert told(caplog) == {"changed": ["1 report.xml"]}
-    assert len(reports) == 3
+    assert (refused(spark, tmp_path), told(caplog), len(reports)) == (["1 report.xml"], {}, 4)
 
 
 def test_what_tasks_skip_is_logged_on_the_driver(spark, tmp_path, caplog):
@@ -216,31 +262,13 @@ def test_what_tasks_skip_is_logged_on_the_driver(spark, tmp_path, caplog):
     assert warnings == ["'other.xml' is skipped: it has no element 'order'"]
 
 
-def test_output_inside_the_source_is_named(spark, tmp_path):
-    def said(path, sink, checkpoint=None, **options) -> list[str]:
-        source = {"path": f"{tmp_path}/{path}", "options": options}
-        places = {"sink": f"{tmp_path}/{sink}", "checkpoint": checkpoint and f"{tmp_path}/{checkpoint}"}
-        settings = PipelineSettings(source=source, subscriptions="s.txt", **places)
-        return [each.split()[1] for each in lossy_options(spark, settings, is_new_stream=False)]
-
-    assert said("in", "in/out", "in/a/state") == ["sink", "checkpoint"]
-    assert said("in/", "in/../in/out", "state") == ["sink"]
-    assert said("in", "input") == said("in", "in/_out", "in/.state") == said("in/*.xml", "in/out") == []
-    assert said("in", "in/out", pathGlobFilter="*.xml") == said("in", "in/out", recursiveFileLookup=False) == []
-
-
 def test_options_that_lose_documents_are_named(spark):
-    def said(is_new_stream=True, **source) -> str:
+    def said(**source) -> str:
         settings = PipelineSettings(source=source, subscriptions="s.txt")
-        return " ".join(lossy_options(spark, settings, is_new_stream=is_new_stream))
+        return " ".join(lossy_options(spark, settings))
 
-    assert "starts at the end of its topics" in said(format="kafka")
-    assert (
-        said(format="kafka", is_new_stream=False) == said(format="kafka", options={"startingOffsets": "latest"}) == ""
-    )
-    assert "files at other depths, set all_files" in said(path="in/**/*.xml")
     assert "recursiveFileLookup" in said(path="**/*.parquet", format="parquet")
-    assert said(path="in/**") == said(path="in/*/*.xml") == said(path="in/**/*.xml", all_files=True) == ""
+    assert said(path="in/**") == said(path="in/*/*.xml") == said(path="in/**/*.xml") == said(format="kafka") == ""
     assert "failOnDataLoss is false" in said(format="kafka", options={"failondataloss": False})
     with configured(spark, {"spark.sql.files.ignoreCorruptFiles": "true"}):
         assert "spark.sql.files.ignoreCorruptFiles is true" in said(format="parquet")

@@ -66,7 +66,7 @@ def main(lake, home, settings, stream, executor_dies, driver_dies):
         **columns,
     )
     each._joins._backlog = None  # each file stands for a batch that arrives by itself
-    documents = spark.readStream.schema(SCHEMA).option("maxFilesPerTrigger", 1).parquet(f"{lake}/in")
+    documents = spark.readStream.schema(SCHEMA).options(maxFilesPerTrigger=1, maxFileAge="36500d").parquet(f"{lake}/in")
     each.attach(documents).trigger(availableNow=True).start().awaitTermination()
     save(join(spark.read.schema(SCHEMA).parquet(f"{lake}/in"), subscriptions[0], **columns), "table")
     spark.stop()

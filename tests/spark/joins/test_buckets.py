@@ -127,7 +127,9 @@ def test_a_stream_survives_new_joins_replays_and_null_timestamps(spark, tmp_path
             stream="stream", timestamp=sf.timestamp_micros("timestamp"), joins=SETTINGS, joins_on=joins_on,
             write_joined=lambda joined, _: found.append(counted(row.asDict(True) for row in joined.collect())),
         )  # fmt: skip
-        source = spark.readStream.schema("payload string, document_id string, stream string, timestamp long")
+        source = spark.readStream.option("maxFileAge", "36500d").schema(
+            "payload string, document_id string, stream string, timestamp long"
+        )
         each.attach(source.parquet(str(tmp_path / "in"))).trigger(availableNow=True).start().awaitTermination()
 
     queries = [f"S/order[{key}->a] JOIN{{a = b, 1 h}} S/ship[{key}->b]" for key in "kc"]

@@ -156,7 +156,7 @@ def test_a_stream_that_cannot_run_without_documents_says_so_when_it_gets_a_deadl
             tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS,
             timestamp=sf.timestamp_micros("timestamp"), write_joined=lambda joined, _: columns.append(joined.columns),
         )  # fmt: skip
-        source = spark.readStream.schema(SCHEMA).parquet(str(tmp_path / "in"))
+        source = spark.readStream.option("maxFileAge", "36500d").schema(SCHEMA).parquet(str(tmp_path / "in"))
         writer = each.attach(source) if columns else source.writeStream.foreachBatch(each)
         writer.trigger(availableNow=True).start(checkpointLocation=f"file:{tmp_path}/state").awaitTermination()
     assert "cannot run a batch without documents" in caplog.text
@@ -169,7 +169,7 @@ def test_a_stream_of_files_needs_a_time_and_an_older_checkpoint_keeps_its_column
             lambda: (1, SUBSCRIPTIONS[:1]), tmp_path / "state", lambda *_: None, **COLUMNS, **options,
             write_joined=lambda joined, _: columns.append(joined.columns[len(JOINED) :]),
         )  # fmt: skip
-        source = spark.readStream.schema(SCHEMA).parquet(str(tmp_path / "in"))
+        source = spark.readStream.option("maxFileAge", "36500d").schema(SCHEMA).parquet(str(tmp_path / "in"))
         each.attach(source).trigger(availableNow=True).start().awaitTermination()
 
     columns, dated = [], {"timestamp": sf.timestamp_micros("timestamp")}
@@ -198,7 +198,7 @@ def test_a_stream_joins_what_a_stateful_operator_gives_without_input_and_may_tur
             tmp_path / "g", tmp_path / "state", lambda rows, _: written.extend(it.document_id for it in rows.collect()),
             **COLUMNS, timestamp="time", write_joined=write_joined, joins=SETTINGS,
         )  # fmt: skip
-        source = spark.readStream.schema(SCHEMA).parquet(str(tmp_path / "in"))
+        source = spark.readStream.option("maxFileAge", "36500d").schema(SCHEMA).parquet(str(tmp_path / "in"))
         timed = source.withColumn("time", sf.timestamp_micros("timestamp")).withWatermark("time", "0 seconds")
         # Spark gives a window once the watermark has passed it, which is in a batch without input.
         windows = timed.groupBy(sf.window("time", "1 second"), *COLUMNS).agg(sf.max("time").alias("time"))
@@ -280,7 +280,11 @@ def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tm
             tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
             write_joined=write_joined, joins=JoinSettings(lateness=0, grace="1 h"), joins_on=joins_on,
         )  # fmt: skip
-        source = spark.readStream.schema(SCHEMA).option("maxFilesPerTrigger", 1).parquet(str(tmp_path / "in"))
+        source = (
+            spark.readStream.schema(SCHEMA)
+            .options(maxFilesPerTrigger=1, maxFileAge="36500d")
+            .parquet(str(tmp_path / "in"))
+        )
         when = {"availableNow": True} if trigger == "available_now" else {"processingTime": "100 milliseconds"}
         with configured(spark, STATE_STORE | {"spark.sql.shuffle.partitions": "1"}):
             query = each.attach(source).trigger(**when).start()
@@ -318,7 +322,7 @@ def test_the_batch_that_ends_a_listing_does_not_make_the_next_listing_late(spark
         tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
         write_joined=write_joined, joins=JoinSettings(lateness=0, grace="1 h"),
     )  # fmt: skip
-    source = spark.readStream.schema(SCHEMA).options(maxFilesPerTrigger=2, maxCachedFiles=0)
+    source = spark.readStream.schema(SCHEMA).options(maxFilesPerTrigger=2, maxCachedFiles=0, maxFileAge="36500d")
     query = each.attach(source.parquet(str(tmp_path / "in"))).start()
     try:
         query.processAllAvailable()

@@ -76,9 +76,11 @@ def test_random_scenarios_in_a_stream_that_is_begun_again_are_as_defined(spark, 
             each(batch, batch_id)
             found.repetitions[batch_id] = each.join_stats.get("repetitions", 0)
 
-        documents = spark.readStream.schema(
-            "document_id string, payload string, stream string, timestamp timestamp"
-        ).option("maxFilesPerTrigger", 1)
+        documents = (
+            spark.readStream.option("maxFileAge", "36500d")
+            .schema("document_id string, payload string, stream string, timestamp timestamp")
+            .option("maxFilesPerTrigger", 1)
+        )
         writer = documents.parquet(str(source)).writeStream.foreachBatch(on_batch)
         query = writer.option("checkpointLocation", checkpoint.as_uri()).trigger(availableNow=True).start()
         try:

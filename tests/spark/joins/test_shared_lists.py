@@ -197,7 +197,7 @@ def test_workers_number_the_lists_as_the_state_does(spark, tmp_path, joins_on):
             each = match_each_batch(
                 tmp_path / "g", tmp_path / "state", lambda *_: None, joins=SETTINGS, write_joined=collect, **options
             )
-            source = spark.readStream.schema(schema).parquet(str(folder))
+            source = spark.readStream.option("maxFileAge", "36500d").schema(schema).parquet(str(folder))
             each.attach(source).trigger(availableNow=True).start().awaitTermination()
         assert found[batch] == library.publish(documents(batch))
     collect(join(spark.read.parquet(str(folder)), library.subscriptions, **options))

@@ -53,7 +53,7 @@ def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkey
     }
     code = dedent(manual.read("reference/api-spark.md", "publish_each_batch").rstrip().rpartition("\n\n")[2])
     code = code.replace('"orders")', '"orders", payload="xml", document_id="id", timestamp=lit(None))')  # for files
-    records = spark.readStream.schema("id string, xml string").json(str(inbox))
+    records = spark.readStream.option("maxFileAge", "36500d").schema("id string, xml string").json(str(inbox))
     names = {"records": records, "publish_each_batch": publish_each_batch, "lit": lit}
     with (
         serving(tmp_path, **settings) as service,
@@ -113,7 +113,11 @@ def test_a_stream_waits_for_a_secret_and_can_be_stopped(spark: Any, store_databa
     with client_of(service):
         until(lambda: any(source.pipeline for source in service.sources()), "the grant")
         publish = publish_each_batch(file, "orders", payload="value", document_id="value")
-        writer = spark.readStream.text(str(tmp_path / "inbox")).writeStream.foreachBatch(publish)
+        writer = (
+            spark.readStream.option("maxFileAge", "36500d")
+            .text(str(tmp_path / "inbox"))
+            .writeStream.foreachBatch(publish)
+        )
         query = writer.option("checkpointLocation", str(tmp_path / "state")).start()
         try:
             until(lambda: "lookups.credit.database" in (service.sources()[0].error or ""), "the error")

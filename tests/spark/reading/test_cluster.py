@@ -125,7 +125,7 @@ def test_a_batch_with_a_lost_or_slow_executor(cluster, publish, tmp_path, fault)
     assert found == expected(inbox, **ARGUMENTS, shown_as=path)
 
 
-def run_stream(path, checkpoint, failing_batch, all_files=False):
+def run_stream(path, checkpoint, failing_batch):
     """The rows of each batch. The query fails after it has read `failing_batch`, and before it commits that batch."""
     found = {}
 
@@ -134,7 +134,7 @@ def run_stream(path, checkpoint, failing_batch, all_files=False):
         if number == failing_batch:
             raise RuntimeError("the sink is down")
 
-    rows = read(path, FIELDS, **ARGUMENTS, streaming=True, options={"maxFilesPerTrigger": "6"}, all_files=all_files)
+    rows = read(path, FIELDS, **ARGUMENTS, streaming=True, options={"maxFilesPerTrigger": "6"})
     query = rows.writeStream.foreachBatch(write).trigger(availableNow=True).start(checkpointLocation=str(checkpoint))
     if failing_batch is None:
         query.awaitTermination()
@@ -149,7 +149,7 @@ def test_a_restarted_stream(cluster, publish, tmp_path):
     before = cluster[0](run_stream, publish(inbox), tmp_path / "state", 1)
     write_dump(inbox / "dump.xml", 1000)
     write_dump(inbox / "_late.xml", 10)
-    after = cluster[0](run_stream, path := publish(inbox), tmp_path / "state", None, True)
+    after = cluster[0](run_stream, path := publish(inbox), tmp_path / "state", None)
     assert (list(before), list(after), before[1]) == ([0, 1], [1, 2], after[1])
     assert before[0] + after[1] + after[2] == expected(inbox, **ARGUMENTS, shown_as=path)
 

@@ -69,7 +69,7 @@ def test_read(spark, tmp_path, expected):
         read(tmp_path, FIELDS, path_column="N")
 
 
-@pytest.mark.parametrize(("source", "is_stream"), [({"all_files": True}, False), ({"format": "parquet"}, True)])
+@pytest.mark.parametrize(("source", "is_stream"), [({}, False), ({"format": "parquet"}, True)])
 @pytest.mark.parametrize("has_subscriptions", [False, True])
 def test_a_pipeline(spark, tmp_path, expected, source, is_stream, has_subscriptions):
     (tmp_path / "s.txt").write_text("/order\n")

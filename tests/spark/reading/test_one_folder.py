@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner
@@ -15,8 +16,9 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.files import find_files
 from sardonyx.spark import PipelineSettings, SourceSettings, read, read_results, run_pipeline
 from sardonyx.spark.jvm.hadoop import without_authority
-from sardonyx.spark.sources.options import source_files, without_marks
-from tests.spark.spark_support import configured
+from sardonyx.spark.sources.hadoop_listing import SourceFiles
+from sardonyx.spark.sources.options import listing_options, source_files, without_marks
+from tests.spark.spark_support import configured, drop
 from tests.support.cases.files import DOCUMENTS, write_files
 from tests.support.storage import mount
 
@@ -67,14 +69,14 @@ def test_read_tables(inbox, caplog):
 
 def test_read(spark, inbox):
     assert documents(read(inbox, FIELDS).collect()) == DOCUMENTS
-    filtered = read(f"{inbox}/_*", FIELDS, options={"pathGlobFilter": "{_late,_a}*"}, all_files=True)
+    filtered = read(f"{inbox}/_*", FIELDS, options={"pathGlobFilter": "{_late,_a}*"})
     assert documents(filtered.collect()) == ["_late.xml", "_old/_a %41.xml"]
 
 
 @pytest.mark.parametrize(("glob", "found"), [("*_late.xml", ["_late.xml"]), ("*=*", []), ("sub_*", [])])
 def test_a_glob_filter_sees_the_real_names(spark, inbox, glob, found):
     (inbox / "sub_$folder$").touch()
-    assert documents(read(inbox, FIELDS, options={"pathGlobFilter": glob}, all_files=True).collect()) == found
+    assert documents(read(inbox, FIELDS, options={"pathGlobFilter": glob}).collect()) == found
 
 
 def test_a_saved_draft_keeps_the_same_files_whole(spark, tmp_path):
@@ -105,10 +107,14 @@ def test_the_linked_tables_of_a_dump_have_file_keys_or_a_warning(spark, tmp_path
         assert [*sales.columns, "file_id", "file_offset"] == tables["sale"].column_names
 
 
-def test_all_files_reads_neither_its_own_checkpoint_nor_a_table_with_a_log(spark, inbox, tmp_path):
-    source = {"path": str(inbox), "all_files": True}
+def test_a_pipeline_reads_neither_its_own_files_nor_a_table_with_a_log(spark, inbox, tmp_path):
+    source = {"path": str(inbox)}
     with pytest.raises(SettingsError, match="would read its own files"):
-        run(spark, tmp_path, source, checkpoint=f"{inbox}/_state")
+        run(spark, tmp_path, source, checkpoint=str(inbox))
+    places = {"sink": f"{inbox}/may/../_out", "checkpoint": f"{inbox}/may/state"}
+    for _ in range(2):
+        run_pipeline(PipelineSettings(source=source, subscriptions=f"{tmp_path}/s.txt", **places), spark=spark)
+    assert documents(read_results(spark, inbox / "_out").collect()) == DOCUMENTS
     (inbox / "table" / "_delta_log").mkdir(parents=True)
     with pytest.raises(Exception, match="table is a table whose files may hold deleted rows"):
         run(spark, tmp_path, source)
@@ -116,32 +122,25 @@ def test_all_files_reads_neither_its_own_checkpoint_nor_a_table_with_a_log(spark
     with pytest.raises(SettingsError, match="give that folder without a pattern"):
         run(spark, tmp_path, source | {"path": f"{inbox}/may/*.txt"})
     with pytest.raises(SettingsError, match="give that folder without a pattern"):
-        read(f"{inbox}/may/*.txt", FIELDS, streaming=True, all_files=True)
+        read(f"{inbox}/may/*.txt", FIELDS, streaming=True)
 
 
-def test_a_batch_that_is_repeated_without_all_files_names_what_it_loses(spark, inbox, tmp_path, caplog):
-    run(spark, tmp_path, {"path": str(inbox), "all_files": True}, checkpoint=f"{tmp_path}/state")
-    for commit in tmp_path.glob("state/**/commits/*0*"):
-        commit.unlink()
-    run(spark, tmp_path, str(inbox), checkpoint=f"{tmp_path}/state")
-    assert "'_late.xml' in the source: all_files was turned off" in caplog.text
-
-
-def test_a_stream_of_read_takes_up_the_files_that_it_has_skipped(spark, inbox, tmp_path, caplog):
+def test_a_stream_takes_up_the_files_that_sparks_own_listing_has_skipped(spark, inbox, tmp_path):
     found = []
-    for all_files in (False, True):
-        rows = read(inbox, FIELDS, streaming=True, all_files=all_files)
-        writer = rows.writeStream.foreachBatch(lambda batch, _: found.extend(batch.collect()))
-        writer.trigger(availableNow=True).start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
-    assert all(name in caplog.text for name in ("_late.xml", "_old", "empty.xml", "set all_files"))
-    assert "was turned off" not in caplog.text
-    assert sorted([*documents(found), "error in empty.xml"]) == DOCUMENTS  # Spark has logged that file as read
+    plain = spark.readStream.format("binaryFile").schema(
+        spark.read.format("binaryFile").load(f"{inbox}/two.zip").schema
+    )
+    writer = plain.load(str(inbox), recursiveFileLookup=True).writeStream.foreachBatch(lambda *_: None)
+    writer.trigger(availableNow=True).start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
+    writer = read(inbox, FIELDS, streaming=True).writeStream.foreachBatch(lambda rows, _: found.extend(rows.collect()))
+    writer.trigger(availableNow=True).start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
+    assert documents(found) == ["_late.xml", "_metadata_1.xml", "_old/_a %41.xml"]
 
 
 @pytest.mark.parametrize(("is_stream", "is_remote"), [(False, False), (True, False), (True, True)])
 def test_a_pipeline(spark, inbox, tmp_path, caplog, is_stream, is_remote):
     root, options = mount(tmp_path) if is_remote else (tmp_path, {})
-    source = {"path": f"{root}/_in", "options": options, "all_files": True}
+    source = {"path": f"{root}/_in", "options": options}
     assert run(spark, tmp_path, source, checkpoint=f"{tmp_path}/state" if is_stream else None) == DOCUMENTS
     assert [message.partition(" in ")[0] for message in caplog.messages] == [
         "Spark skips '.hidden.xml'",
@@ -149,48 +148,67 @@ def test_a_pipeline(spark, inbox, tmp_path, caplog, is_stream, is_remote):
     ]
 
 
-def test_all_files_applies_a_pattern_at_every_depth_and_repeats_no_file(spark, inbox, tmp_path):
+def test_a_pattern_applies_at_every_depth_and_repeats_no_file(spark, inbox, tmp_path):
     source, state = {"path": f"{inbox}/**/a*.xml"}, f"{tmp_path}/state"
     (inbox / "may" / "a.xml").write_text("<order/>")
     (inbox / "_metadata" / "a.xml").rename(inbox / "a.xml")
-    assert run(spark, tmp_path, source, checkpoint=state) == ["_day=1/a.xml", "may/a.xml"]
+    own_rules = SourceFiles(source["path"], str(inbox), listing_options(spark, "file:", {}, roots={}), is_local=True)
+    with patch("sardonyx.spark.sources.options.source_files", return_value=own_rules):  # as in stored checkpoints
+        assert run(spark, tmp_path, source, checkpoint=state) == ["_day=1/a.xml", "may/a.xml"]
     (inbox / "may" / "deep").mkdir()
     (inbox / "may" / "deep" / "at 10:00.xml").write_text("<order/>")
     expected = ["_day=1/a.xml", "a.xml", "may/a.xml", "may/deep/at 10:00.xml"]
-    assert run(spark, tmp_path, source | {"all_files": True}, checkpoint=state) == expected
+    assert run(spark, tmp_path, source, checkpoint=state) == expected
     assert documents(read(source["path"], FIELDS).collect()) == expected
 
 
-def test_all_files_reads_a_file_once_if_one_path_lies_below_another(spark, inbox):
+@pytest.mark.parametrize(("pattern", "is_remote"), [("*", False), ("*/*.xml", True)])
+def test_a_checkpoint_of_sparks_own_listing_repeats_no_file(spark, tmp_path, pattern, is_remote):
+    """That listing enters a folder with `_` if the pattern matches it."""
+    (tmp_path / "s.txt").write_text("/order\n")
+    root, options = mount(tmp_path) if is_remote else (tmp_path, {})
+    source, state = {"path": f"{root}/in/{pattern}", "options": options}, f"{tmp_path}/state"
+    for folder in ("_old", "may"):
+        drop(tmp_path / "in" / folder, "a %41.xml", "<order/>")
+    chosen = listing_options(spark, f"{root}/in", options, roots={})
+    own_rules = SourceFiles(source["path"], f"{root}/in", chosen, is_local=not is_remote)
+    with patch("sardonyx.spark.sources.options.source_files", return_value=own_rules):
+        assert run(spark, tmp_path, source, checkpoint=state) == ["_old/a %41.xml", "may/a %41.xml"]
+    drop(tmp_path / "in" / "_old", "_b.xml", "<order/>")
+    drop(tmp_path / "in" / ".hidden", "c.xml", "<order/>")
+    assert run(spark, tmp_path, source, checkpoint=state) == ["_old/_b.xml", "_old/a %41.xml", "may/a %41.xml"]
+
+
+def test_the_listing_reads_a_file_once_if_one_path_lies_below_another(spark, inbox):
     paths = [f"{inbox}/_l*.xml", f"{inbox}/_old/*.xml", f"{inbox}/_late.xml", f"{inbox}/may/../_metadata/"]
-    rows = read(paths, FIELDS, options={"pathGlobFilter": "*"}, all_files=True)
+    rows = read(paths, FIELDS, options={"pathGlobFilter": "*"})
     assert documents(rows.collect()) == ["_late.xml", "_old/_a %41.xml", "may/../_metadata/a.xml"]
 
 
 @pytest.mark.parametrize("rest", ["[1]/", "[1]/_a.xml", r"\[1\]/*.xml"])
-def test_all_files_takes_special_characters_literally(spark, tmp_path, rest):
+def test_the_listing_takes_special_characters_literally(spark, tmp_path, rest):
     (inbox := tmp_path / "a +($^%41,[1]").mkdir()
     (inbox / "_a.xml").write_text("<order/>")
     options = {"recursiveFileLookup": "*" in rest}
-    source = SourceSettings(path=f"{tmp_path}/a +($^%41,{rest}", options=options, all_files=True)
+    source = SourceSettings(path=f"{tmp_path}/a +($^%41,{rest}", options=options)
     files = source_files(spark, source)
     listed = without_marks(spark.read.load(files.path, "binaryFile", **files.options))
     assert [without_authority(row.path) for row in listed.collect()] == [f"{inbox}/_a.xml"]
 
 
-def test_all_files_applies_a_pattern_at_the_root_of_a_remote_file_system(spark, inbox):
+def test_the_listing_applies_a_pattern_at_the_root_of_a_remote_file_system(spark, inbox):
     root, options = mount(inbox)
-    rows = read(f"{root}*/packed.gz", subscriptions=f"{inbox.parent}/s.txt", options=options, all_files=True)
+    rows = read(f"{root}*/packed.gz", subscriptions=f"{inbox.parent}/s.txt", options=options)
     assert documents(rows.collect()) == [f"{root}/packed.gz"]
 
 
-def test_all_files_needs_the_setting_path():
-    with pytest.raises(SettingsError, match="with path"):
-        SourceSettings(options={"path": "in/**/*.xml"}, all_files=True)
+def test_a_path_among_the_options_and_a_payload_expression_skip_nothing(spark, inbox, tmp_path):
+    source = {"options": {"path": f"{inbox}/[_e][lm]*.xml"}, "payload": "string(content)", "document_id": "path"}
+    assert run(spark, tmp_path, source) == ["_late.xml", "_metadata_1.xml", "error in empty.xml"]
 
 
 def test_a_repeated_batch_keeps_the_files_that_a_new_pattern_omits(spark, inbox, tmp_path):
-    source, state = {"path": f"{inbox}/_[lo]*", "all_files": True}, tmp_path / "state"
+    source, state = {"path": f"{inbox}/_[lo]*"}, tmp_path / "state"
     first = run(spark, tmp_path, source, checkpoint=str(state))
     for file in [*state.glob("commits/*"), state / "sardonyx-written.json"]:
         file.unlink()
@@ -198,32 +216,18 @@ def test_a_repeated_batch_keeps_the_files_that_a_new_pattern_omits(spark, inbox,
     assert first == repeated == ["_late.xml", "_old/_a %41.xml"]
 
 
-@pytest.mark.parametrize(
-    ("pattern", "all_files", "kept"),
-    [
-        ("**/*.xml", False, ["a.txt", "b.xml"]),
-        ("**/*.xml", True, ["a.txt"]),
-        ("*/**", False, ["a.txt", "b.xml"]),
-        ("**/*", False, []),
-    ],
-)
-def test_clean_source_removes_only_files_that_were_read(spark, tmp_path, caplog, pattern, all_files, kept):
+@pytest.mark.parametrize(("pattern", "kept"), [("**/*.xml", ["a.txt"]), ("*/**", ["a.txt", "b.xml"]), ("**/*", [])])
+def test_clean_source_removes_only_files_that_were_read(spark, tmp_path, pattern, kept):
     (inbox := tmp_path / "in [1]").mkdir()
     for time, name in enumerate(["a.txt", "b.xml", "c.xml"], 1):
         (inbox / name).write_text("<order/>")
         os.utime(inbox / name, (time, time))
     options = {"cleanSource": "delete", "maxFilesPerTrigger": "1"}
     with configured(spark, {"spark.sql.streaming.fileSource.cleaner.numThreads": "0"}):
-        rows = read(f"{inbox}/{pattern}", FIELDS, streaming=True, options=options, all_files=all_files)
+        rows = read(f"{inbox}/{pattern}", FIELDS, streaming=True, options=options)
         writer = rows.writeStream.format("noop").trigger(availableNow=True)
         writer.start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
     assert sorted(file.name for file in inbox.glob("[ab].*")) == kept
-    assert ("cleanSource is off" in caplog.text) == ("b.xml" in kept)
-
-
-def test_a_pipeline_names_the_option_for_what_it_does_not_read(spark, inbox, tmp_path, caplog):
-    assert "error in rows.jsonl" in run(spark, tmp_path, str(inbox))
-    assert "are not read as tables of documents, unless you set source.all_files" in caplog.text
 
 
 @pytest.mark.parametrize("record_kinds", [False, True])

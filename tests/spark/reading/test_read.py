@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import time
+from functools import partial
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
 pytest.importorskip("pyspark")
+from pyspark.errors import StreamingQueryException
+
 from sardonyx import Fields, Subscription, read_tables
 from sardonyx.errors import SettingsError
 from sardonyx.spark import field_reader, read
@@ -109,7 +112,7 @@ def test_storage_that_only_hadoop_knows(spark, tmp_path):
         read(uri, FIELDS, options=options)
 
 
-def test_a_stream_continues_from_its_checkpoint_and_names_changed_files(spark, tmp_path, caplog):
+def test_a_stream_continues_from_its_checkpoint_and_refuses_changed_files(spark, tmp_path, caplog):
     inbox, found, state = write_inbox(tmp_path / "in [1] %41", 3), [], f"{tmp_path}/state %41"
     for name in ("first.xml", "at 10:30.xml"):
         (inbox / name).write_text("<order n='1'/>")
@@ -119,27 +122,42 @@ def test_a_stream_continues_from_its_checkpoint_and_names_changed_files(spark, t
         assert counted(found) == expected(inbox)
     assert "skips" not in caplog.text
     drop(inbox, "first.xml", "<order n='2'/>")
-    writer.start(checkpointLocation=state).awaitTermination()
-    assert f"Spark skips '{inbox}/first.xml' in the source: they changed" in caplog.text
+    found.clear()
+    for _ in range(2):
+        writer.start(checkpointLocation=state).awaitTermination()
+    assert [(row.document_id, row.error.kind) for row in found] == [(f"{inbox}/first.xml", "source")]
+    assert "skips" not in caplog.text
+    (inbox / "_done").mkdir()
+    (inbox / "at 10:30.xml").rename(inbox / "_done" / "at 10:30.xml")
+    with pytest.raises(StreamingQueryException, match="would read it again as"):
+        writer.start(checkpointLocation=state).awaitTermination()
+
+
+def test_a_stream_does_not_read_its_checkpoint_or_its_sink(spark, tmp_path):
+    drop(tmp_path, "_a.xml", "<order n='1'/>")
+    for _ in range(2):
+        writer = read(tmp_path, FIELDS, streaming=True).writeStream.trigger(availableNow=True)
+        writer.start(f"{tmp_path}/_out", "parquet", checkpointLocation=f"{tmp_path}/_state").awaitTermination()
+    assert [row.document_id for row in spark.read.parquet(f"{tmp_path}/_out").collect()] == [f"{tmp_path}/_a.xml"]
 
 
 def test_a_running_stream_names_the_files_that_spark_skips(spark, tmp_path, monkeypatch, caplog):
     monkeypatch.setattr("sardonyx.spark.sources.skipped.checks.CHECK_INTERVAL_S", 0.1)
     monkeypatch.setattr("sardonyx.spark.sources.skipped.checks._PAUSE_FACTOR", 0)
     (inbox := tmp_path / "in").mkdir()
-    (inbox / "_early.xml").write_text("<order/>")
+    (inbox / ".early.xml").write_text("<order/>")
     writer = read(inbox, FIELDS, streaming=True, spark=spark).writeStream.trigger(processingTime="1 hour")
     query = writer.start(format="noop", checkpointLocation=str(tmp_path / "state"))
     try:
-        (inbox / "_late.xml").write_text("<order/>")
-        wait_until(lambda: "_late.xml" in caplog.text, 120, "the warning")
+        (inbox / ".late.xml").write_text("<order/>")
+        wait_until(lambda: ".late.xml" in caplog.text, 120, "the warning")
     finally:
         query.stop()
-    assert caplog.text.count("_early.xml") == 1
+    assert caplog.text.count(".early.xml") == 1
 
 
 @pytest.mark.soak
-def test_each_source_of_each_query_names_its_own_changed_files(spark, tmp_path, monkeypatch, caplog):
+def test_each_source_of_each_query_refuses_its_own_changed_files(spark, tmp_path, monkeypatch, caplog):
     monkeypatch.setattr("sardonyx.spark.sources.skipped.checks.CHECK_INTERVAL_S", 0.5)
     monkeypatch.setattr("sardonyx.spark.sources.skipped.checks._PAUSE_FACTOR", 0)
     (lake, options), slow = mount(tmp_path), tmp_path / "a" / "slow.xml"
@@ -148,23 +166,30 @@ def test_each_source_of_each_query_names_its_own_changed_files(spark, tmp_path, 
         drop(file.parent, file.name, "<order/>")
         os.utime(file, (time.time() - 60,) * 2)
 
-    def write(batch, _):
-        slow.write_text("<order n='1'/>")  # after Spark's listing, but before a task reads the file
-        batch.collect()
+    batches = [[], []]
+
+    def write(found, batch, batch_id):
+        if found is batches[0] and batch_id == 0:
+            slow.write_text("<order n='1'/>")  # after Spark's listing, but before a task reads the file
+        found.append([os.path.basename(row.document_id) for row in batch.where("error IS NOT NULL").collect()])
+
+    def refused():
+        return [sorted(name for batch in found for name in batch) for found in batches]
 
     local = read(f"{tmp_path}/a/**/*.xml", FIELDS, streaming=True)
     remote = read(f"{lake}/b", FIELDS, streaming=True, options=options)
-    writers = [local.union(local).union(remote).writeStream.foreachBatch(write), remote.writeStream.format("noop")]
-    queries = [writer.trigger(processingTime="1 hour").start() for writer in writers]
+    streams = zip([local.union(local).union(remote), remote], batches, strict=True)
+    writers = [stream.writeStream.foreachBatch(partial(write, found)) for stream, found in streams]
+    queries = [writer.trigger(processingTime="1 second").start() for writer in writers]
     try:
-        wait_until(lambda: all(query.lastProgress for query in queries), 200, "the first batches")
+        wait_until(lambda: all(batches), 200, "the first batches")
         for file in files:
-            file.write_text("<order n='2'/>")
-        wait_until(lambda: caplog.text.count("they changed") >= 3, 120, "the warnings")
+            drop(file.parent, file.name, "<order n='2'/>")
+        wait_until(lambda: sum(map(len, refused())) >= 4, 120, "the dead letters")
     finally:
         for query in queries:
             query.stop()
-    assert [caplog.text.count(file.name) for file in (*files, slow)] == [0, 1, 2, 0]
+    assert refused() == [["1.xml", "1.xml", "2.xml"], ["2.xml"]]
     assert "cannot check" not in caplog.text
 
 

@@ -46,6 +46,7 @@ def options(running):
             producer.produce(ships, f"<ship><id>{n}</id></ship>", partition=0, timestamp=start + (n + 1) * MINUTE_MS)
     assert producer.flush(60) == 0
     source = {"kafka.bootstrap.servers": running.servers, "subscribe": f"{orders},{ships}"}
+    source |= {"includeHeaders": "true", "kafka.isolation.level": "read_committed"}
     return source | {"startingOffsets": "earliest", "maxOffsetsPerTrigger": str(BATCH)}
 
 
@@ -107,7 +108,7 @@ def test_a_job_takes_the_records_as_they_are(options, tmp_path, caplog, joins_on
     )  # fmt: skip
     match.attach(records).trigger(availableNow=True).start().awaitTermination()
     assert Counter(row.result for row in rows) == EXPECTED
-    assert caplog.text.count("aborted Kafka transactions") == caplog.text.count("batch 0: a backlog holds") == 1
+    assert caplog.text.count("batch 0: a backlog holds") == 1
 
 
 @pytest.mark.soak

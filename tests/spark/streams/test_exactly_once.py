@@ -50,7 +50,7 @@ def write(matched, batch_id):
     writer.write(rows.selectExpr("notification_id AS key", "to_json(struct(*)) AS value"), batch_id)
 """
 RUN = """
-files = spark.readStream.format("binaryFile").option("maxFilesPerTrigger", 2)
+files = spark.readStream.format("binaryFile").options(maxFilesPerTrigger=2, maxFileAge="36500d")
 files = files.schema("path string, modificationTime timestamp, length long, content binary").load(f"{folder}/in")
 each = match_each_batch(f"{folder}/subscriptions.txt", f"{folder}/state", write, payload="content", document_id="path")
 

@@ -29,7 +29,12 @@ def test_a_batch_that_is_repeated_is_answered_as_before_and_written_once(spark, 
             raise RuntimeError("the results are written, and Spark does not know it")
 
     def run():
-        files = spark.readStream.format("binaryFile").schema(FILES).load(str(tmp_path / "in"))
+        files = (
+            spark.readStream.option("maxFileAge", "36500d")
+            .format("binaryFile")
+            .schema(FILES)
+            .load(str(tmp_path / "in"))
+        )
         each = match_each_batch(
             tmp_path / "subscriptions.txt", state, write, payload="content", document_id="document_id"
         )

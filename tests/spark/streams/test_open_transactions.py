@@ -34,7 +34,7 @@ class Topic:
         self._admin, self._name = running.admin, uuid.uuid4().hex
         self._admin.create(self._name, partitions=2)
         self.transactions = Transactions(self._admin, self._name)
-        self.options = {"kafka.bootstrap.servers": running.servers, "subscribe": self._name}
+        self.options = {"kafka.bootstrap.servers": running.servers, "subscribe": self._name, "includeHeaders": "true"}
         self.options["startingOffsets"] = "earliest"
 
     def send(self, payload, second=0, partition=0):

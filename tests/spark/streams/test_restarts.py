@@ -10,7 +10,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from click.testing import CliRunner
-from pyspark.errors import StreamingQueryException
+from pyspark.errors import AnalysisException, StreamingQueryException
 from pyspark.sql import functions as sf
 
 from sardonyx.cli import codes, main
@@ -155,7 +155,11 @@ def test_a_caller_may_skip_the_first_batch_and_restart(spark, tmp_path):
     def run(name: str) -> None:
         drop(tmp_path / "in", name, "<a/>")
         each = match_each_batch(tmp_path / "s.txt", tmp_path / "pins", lambda _, n: written.append(n), **COLUMNS)
-        writer = spark.readStream.text(str(tmp_path / "in")).writeStream.trigger(availableNow=True)
+        writer = (
+            spark.readStream.option("maxFileAge", "36500d")
+            .text(str(tmp_path / "in"))
+            .writeStream.trigger(availableNow=True)
+        )
         writer = writer.foreachBatch(lambda batch, batch_id: each(batch, batch_id) if batch_id else None)
         writer.start(checkpointLocation=str(tmp_path / "spark's offsets")).awaitTermination()
 
@@ -178,7 +182,7 @@ def test_match_each_batch_notices_that_either_part_is_new(spark, folder):
     def run(ours: str, sparks: str) -> None:
         columns = {**COLUMNS, "timestamp": sf.current_timestamp()}
         each = match_each_batch(folder / "s.jsonl", folder / ours, print, write_joined=print, **columns)
-        lines = spark.readStream.text(str(folder / "in"), recursiveFileLookup=True)
+        lines = spark.readStream.option("maxFileAge", "36500d").text(str(folder / "in"), recursiveFileLookup=True)
         writer = lines.writeStream.foreachBatch(each).trigger(availableNow=True)
         writer.start(checkpointLocation=str(folder / sparks)).awaitTermination()
 
@@ -229,13 +233,15 @@ def test_source_and_sink_on_a_default_file_system_that_is_not_local(spark, folde
 
 
 @pytest.mark.filterwarnings("ignore:refused subscriptions")
-def test_a_single_run_by_outcome_replaces_only_a_single_run(spark, folder, caplog):
+def test_a_single_run_by_outcome_replaces_only_a_single_run(spark, folder):
     drop(folder, "s.txt", "/ship\n/[\n")
     once = {"checkpoint": None, "subscriptions": str(folder / "s.txt")}
     sink = {"path": str(folder / "a [b]"), "format": "json", "by_outcome": True}
-    for replaces in (False, True):
+    run_pipeline(settings(folder, **once, sink=sink), spark=spark)
+    with pytest.raises(AnalysisException, match=r"set sink\.overwrite"):
         run_pipeline(settings(folder, **once, sink=sink), spark=spark)
-        assert ("replacing the results" in caplog.text) == replaces
+    sink["overwrite"] = True
+    run_pipeline(settings(folder, **once, sink=sink), spark=spark)
     failing = {"path": str(folder / "in"), "document_id": "raise_error('the source failed')"}
     with pytest.raises(Exception, match="the source failed"):
         run_pipeline(settings(folder, **once, sink=sink, source=failing), spark=spark)

@@ -42,7 +42,7 @@ def test_a_sql_function_and_a_join(spark, caplog):
 def test_a_stream_warns_once(spark, tmp_path, caplog):
     orders(tmp_path / "in", range(2))
     each = match_each_batch(lambda: (1, SHOP), tmp_path / "state", lambda batch, _: batch.collect(), **NAMES)
-    documents = spark.readStream.option("maxFilesPerTrigger", 1).text(str(tmp_path / "in"))
+    documents = spark.readStream.options(maxFilesPerTrigger=1, maxFileAge="36500d").text(str(tmp_path / "in"))
     each.attach(documents).trigger(availableNow=True).start().awaitTermination()
     assert told(caplog) == ["no document has the stream 'shop' (1 subscription)"]
 

@@ -45,7 +45,7 @@ def test_a_running_stream_follows_a_table_that_another_program_writes(spark, tmp
         changes.get(batch_id, list)()
 
     each = match_each_batch("table:followed", tmp_path / "state", write, payload="value", document_id="value")
-    writer = spark.readStream.option("maxFilesPerTrigger", 1).text(str(tmp_path / "in")).writeStream
+    writer = spark.readStream.options(maxFilesPerTrigger=1, maxFileAge="36500d").text(str(tmp_path / "in")).writeStream
     writer.foreachBatch(each).trigger(availableNow=True).start(
         checkpointLocation=f"{tmp_path}/state"
     ).awaitTermination()

@@ -4,6 +4,8 @@ import java.io.IOException;
 import java.net.URI;
 import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.fs.permission.FsPermission;
@@ -15,13 +17,18 @@ import org.apache.hadoop.util.Progressable;
  *
  * <p>Spark accepts such a name if it contains "=", so the view inserts a mark after the underscore. All other paths stay
  * the same, so an existing checkpoint repeats no file. Compiled at run time by Janino; files.py has the settings.
+ *
+ * <p>A stream reads each name once. So the view shows it a replaced file under a further name, with a prefix that holds
+ * the new modification time. Spark logs that name like any other, and the task that gets it makes a dead letter.
  */
 public class AllFiles extends FileSystem {
+    private static final Pattern STREAM_THREAD = Pattern.compile("id = ([0-9a-f-]{36}), runId");
     private FileSystem files;
     private String mark;
     private GlobPattern wanted;
     private final ArrayList patterns = new ArrayList();
     private final HashSet roots = new HashSet();
+    private final HashSet omitted = new HashSet();
 
     public void initialize(URI uri, Configuration settings) throws IOException {
         setConf(settings);
@@ -43,6 +50,8 @@ public class AllFiles extends FileSystem {
         for (String root : getConf().get("sardonyx.roots").split("\n")) {
             roots.add(new Path(root).toUri().getPath());
         }
+        omitted.addAll(roots);
+        omitted.addAll(java.util.Arrays.asList(getConf().get("sardonyx.omitted", "").split("\n")));
         for (String given : getConf().get("sardonyx.patterns").split("\n")) {
             for (Object pattern : GlobExpander.expand(makeQualified(new Path(given)).toUri().getPath())) {
                 String[] names = ((String) pattern).split("/");
@@ -56,12 +65,18 @@ public class AllFiles extends FileSystem {
     }
 
     public FileStatus getFileStatus(Path path) throws IOException {
+        if (isReplacement(path)) { // its batch must not depend on the file, which may be gone
+            return new FileStatus(1L, false, 1, 0L, Long.parseLong(path.getName().split("=")[4]), path);
+        }
         FileStatus status = files.getFileStatus(real(path));
         return status.isDirectory() ? shown(status, makeQualified(path)) : child(path.getParent(), status);
     }
 
     /** Omits other roots, which Spark lists too: with a mark in their paths, their files would be read twice. */
     public FileStatus[] listStatus(Path path) throws IOException {
+        if (isReplacement(path)) {
+            return new FileStatus[] {getFileStatus(path)};
+        }
         ArrayList listed = new ArrayList();
         for (FileStatus found : files.listStatus(real(path))) {
             if (found.getPath().depth() == makeQualified(path).depth()) { // a logged file counts, whatever the pattern
@@ -73,13 +88,60 @@ public class AllFiles extends FileSystem {
             FileStatus shown = child(path, found);
             String text = found.getPath().toUri().getPath();
             for (Object steps : patterns) {
-                if (!roots.contains(text) && selects((GlobPattern[]) steps, 0, text.split("/"), 0, !found.isFile())) {
+                if (!omitted.contains(text) && selects((GlobPattern[]) steps, 0, text.split("/"), 0, !found.isFile())) {
                     listed.add(found.isSymlink() ? getFileStatus(shown.getPath()) : shown); // such as a mount of viewfs
                     break;
                 }
             }
         }
+        if (roots.contains(makeQualified(path).toUri().getPath())) {
+            applyAnnouncement(makeQualified(path).toUri(), listed);
+        }
         return (FileStatus[]) listed.toArray(new FileStatus[0]);
+    }
+
+    /** Changes a root's listing as `announce_to_stream` asks. Spark lists a root in the query's thread. */
+    private void applyAnnouncement(URI root, ArrayList listed) throws IOException {
+        Matcher query = STREAM_THREAD.matcher(Thread.currentThread().getName());
+        if (!query.find()) {
+            return;
+        }
+        String key = query.group(1) + " " + getConf().get("sardonyx.patterns") + " " + getConf().get("sardonyx.glob", "*");
+        if (System.getProperty("sardonyx.refusal " + key) != null) {
+            throw new IOException(System.getProperty("sardonyx.refusal " + key));
+        }
+        String unmarked = System.getProperty("sardonyx.unmarked " + key);
+        if (unmarked != null) { // executors may list the subfolders, and have no announcement
+            FileStatus[] entries = (FileStatus[]) listed.toArray(new FileStatus[0]);
+            listed.clear();
+            addFilesExcept(new HashSet(java.util.Arrays.asList(unmarked.split("\0"))), entries, listed);
+        }
+        for (String path : System.getProperty("sardonyx.replaced " + key, "").split("\0")) {
+            if (!path.isEmpty()) {
+                listed.add(getFileStatus(new Path(root.getScheme(), root.getAuthority(), path)));
+            }
+        }
+    }
+
+    /** Adds the files among and below some entries. It enters the folders that Spark would enter. */
+    private void addFilesExcept(HashSet paths, FileStatus[] entries, ArrayList listed) throws IOException {
+        for (FileStatus entry : entries) {
+            if (!entry.isDirectory()) {
+                if (!paths.contains(real(entry.getPath()).toUri().getPath())) {
+                    listed.add(entry);
+                }
+            } else if (!entry.getPath().getName().matches("[.].*|_(?!(common_)?metadata$)[^=]*|.*[.]_COPYING_")) {
+                try {
+                    addFilesExcept(paths, listStatus(entry.getPath()), listed);
+                } catch (java.io.FileNotFoundException removed) {
+                    continue;
+                }
+            }
+        }
+    }
+
+    private boolean isReplacement(Path path) {
+        return path.getName().startsWith("_" + mark + "=replaced=");
     }
 
     /** Whether a path is a match, lies below a match, or is a folder that may hold one. A null step is "**". */
@@ -98,6 +160,13 @@ public class AllFiles extends FileSystem {
         return name.matches(getConf().get("sardonyx.bookkeeping"));
     }
 
+    /** Whether a folder is the checkpoint or the sink of a stream, which would otherwise read its own files. */
+    private boolean isOfStream(FileStatus status) throws IOException {
+        Path folder = status.getPath();
+        return status.isDirectory() && (files.exists(new Path(folder, "_spark_metadata"))
+                || files.exists(new Path(folder, "offsets")) && files.exists(new Path(folder, "metadata")));
+    }
+
     /** The glob filter that Spark gets accepts every name with a mark, so only the wanted files get one. */
     private FileStatus child(Path folder, FileStatus status) throws IOException {
         String name = status.getPath().getName();
@@ -106,7 +175,7 @@ public class AllFiles extends FileSystem {
         }
         boolean isWanted = (status.isDirectory() || wanted.matches(name)) && !isBookkeeping(status);
         boolean isListed = name.contains("=") || status.isDirectory() && name.matches("_(common_)?metadata");
-        if (name.startsWith("_") && !isListed && isWanted) {
+        if (name.startsWith("_") && !isListed && isWanted && !isOfStream(status)) {
             name = "_" + mark + name.substring(1);
         }
         return shown(status, new Path(makeQualified(folder), new Path(null, null, name)));
@@ -123,13 +192,20 @@ public class AllFiles extends FileSystem {
         return new Path(path.toString().replace(mark, ""));
     }
 
+    /** The option cleanSource must leave a replaced file alone, since its content has not been read. */
+    public boolean rename(Path from, Path to) throws IOException {
+        return isReplacement(from) || files.rename(real(from), real(to));
+    }
+
+    public boolean delete(Path path, boolean all) throws IOException {
+        return isReplacement(path) || files.delete(real(path), all);
+    }
+
     public URI getUri() { return files.getUri(); }
     public Path makeQualified(Path path) { return files.makeQualified(path); }
     public Path getWorkingDirectory() { return files.getWorkingDirectory(); }
     public void setWorkingDirectory(Path path) { throw new UnsupportedOperationException(); }
     public FSDataInputStream open(Path path, int buffer) throws IOException { return files.open(real(path), buffer); }
-    public boolean rename(Path from, Path to) throws IOException { return files.rename(real(from), real(to)); }
-    public boolean delete(Path path, boolean all) throws IOException { return files.delete(real(path), all); }
     public boolean mkdirs(Path path, FsPermission mode) throws IOException { return files.mkdirs(real(path), mode); }
     public FSDataOutputStream append(Path path, int buffer, Progressable progress) { throw new UnsupportedOperationException(); }
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from pathlib import Path
 from threading import Lock
@@ -16,7 +16,7 @@ from sardonyx.spark.jvm.access import compiled, compiler_of, java_class, private
 from sardonyx.spark.jvm.hadoop import HadoopFileSystem, configuration
 from sardonyx.system.storage.copies import TemporaryPath
 
-__all__ = ["all_files_options", "duration_ms", "read_chunks", "write_listing"]
+__all__ = ["all_files_options", "announce_to_stream", "duration_ms", "read_chunks", "write_listing"]
 
 _COMPILING = Lock()
 
@@ -33,7 +33,7 @@ def read_chunks(files: DataFrame, schema: StructType, options: Mapping[str, str]
     return DataFrame(files._jdf.mapPartitions(function, encoder), spark)
 
 
-@private("all_files")
+@private("listing all files of a source")
 def all_files_options(spark: SparkSession, scheme: str, options: Mapping[str, str]) -> dict[str, str]:
     """The options with which a reader lists a file system through `AllFiles.java`. Thread-safe."""
     with _COMPILING:
@@ -46,6 +46,23 @@ def all_files_options(spark: SparkSession, scheme: str, options: Mapping[str, st
     view = {f"fs.{scheme}.impl": "sardonyx.AllFiles", f"fs.{scheme}.impl.disable.cache": "true"}
     original = configuration(spark, options)
     return view | {f"sardonyx.{name}": value for name in view if (value := original.get(name))}
+
+
+@private("reporting replaced files")
+def announce_to_stream(
+    spark: SparkSession, key: str, replacements: Iterable[str], unmarked: Iterable[str], refusal: str | None
+) -> None:
+    """Tell `AllFiles.java` how to change the listings of one source of one query. Thread-safe.
+
+    It adds the `replacements`, omits the `unmarked` paths, and fails with a `refusal`.
+    """
+    system = java_class(spark, "java.lang.System")
+    values = {"replaced": "\0".join(replacements), "unmarked": "\0".join(unmarked), "refusal": refusal}
+    for name, value in values.items():
+        if value:
+            system.setProperty(f"sardonyx.{name} {key}", value)
+        else:
+            system.clearProperty(f"sardonyx.{name} {key}")
 
 
 @cache

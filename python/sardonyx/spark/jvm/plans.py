@@ -8,7 +8,17 @@ from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.jvm.access import items, java_class, private
 
-__all__ = ["FileReading", "file_readings", "in_session", "is_random", "options_of", "readings_in", "relisted"]
+__all__ = [
+    "FileReading",
+    "file_readings",
+    "in_session",
+    "is_random",
+    "options_of",
+    "readings_in",
+    "relisted",
+    "stream_options",
+    "stream_options_in",
+]
 
 _FILE_SOURCE = "FileSource["
 _LISTING_INDEXES = ("InMemoryFileIndex", "MetadataLogFileIndex")
@@ -24,6 +34,7 @@ class FileReading(NamedTuple):
     """The path that its reader was given, which may be a glob pattern."""
     roots: list[str]
     """Without that, its plain paths."""
+    is_stream: bool = False
 
 
 @private("running a pipeline's plan in a copy of the session")
@@ -59,11 +70,28 @@ def readings_in(plan: Any) -> list[FileReading]:
     for leaf in items(plan.collectLeaves()):
         if leaf.nodeName() == "StreamingRelation" and (name := str(leaf.sourceName())).startswith(_FILE_SOURCE):
             pattern = name.removeprefix(_FILE_SOURCE).removesuffix("]")
-            found.append(FileReading(leaf.dataSource().className(), options_of(leaf.dataSource()), pattern, []))
+            found.append(FileReading(leaf.dataSource().className(), options_of(leaf.dataSource()), pattern, [], True))
         elif leaf.nodeName() == "LogicalRelation" and _is_listed(relation := leaf.relation()):
             options = options_of(relation)
             roots = [] if "path" in options else [root.toString() for root in items(relation.location().rootPaths())]
             found.append(FileReading(relation.fileFormat().shortName(), options, options.get("path"), roots))
+    return found
+
+
+@private("inspecting the sources of a stream")
+def stream_options(stream: DataFrame) -> list[dict[str, str]]:
+    """The options of each source of a stream."""
+    return stream_options_in(_analysed(stream))
+
+
+def stream_options_in(plan: Any) -> list[dict[str, str]]:
+    """The same for a `LogicalPlan`."""
+    found = []
+    for leaf in items(plan.collectLeaves()):
+        if leaf.nodeName() == "StreamingRelationV2":
+            found.append(dict(leaf.extraOptions().asCaseSensitiveMap()))
+        elif leaf.nodeName() == "StreamingRelation":
+            found.append(options_of(leaf.dataSource()))
     return found
 
 

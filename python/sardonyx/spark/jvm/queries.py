@@ -11,7 +11,7 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.spark.jvm.access import compiled, items, java_class, private
 from sardonyx.spark.jvm.kafka_source import KafkaSource
-from sardonyx.spark.jvm.plans import FileReading, options_of, readings_in
+from sardonyx.spark.jvm.plans import FileReading, readings_in, stream_options_in
 from sardonyx.spark.jvm.sessions import start_callback_server
 from sardonyx.spark.jvm.sources import StreamSource
 from sardonyx.spark.portability import Py4JError, is_connect
@@ -102,15 +102,9 @@ class Execution:
         return float(max(idle_ms, self._java.trigger().intervalMs() if self.waits_for_data() else 0) / 1000)
 
     @private("inspecting the sources of a streaming query")
-    def source_options(self) -> list[tuple[str, str]]:
-        """The names and values of the options of all its sources."""
-        options: list[tuple[str, str]] = []
-        for leaf in items(self._java.analyzedPlan().collectLeaves()):
-            if leaf.nodeName() == "StreamingRelationV2":
-                options += leaf.extraOptions().asCaseSensitiveMap().items()
-            elif leaf.nodeName() == "StreamingRelation":
-                options += options_of(leaf.dataSource()).items()
-        return options
+    def source_options(self) -> list[dict[str, str]]:
+        """The options of each of its sources."""
+        return stream_options_in(self._java.analyzedPlan())
 
     @private("inspecting the sources of a streaming query")
     def file_streams(self) -> list[FileStream]:

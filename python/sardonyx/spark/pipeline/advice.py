@@ -15,9 +15,9 @@ from sardonyx.inputs.repair import RepairTally
 from sardonyx.spark.accumulators import collector
 from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.streams import input_streams
-from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.settings import PipelineSettings
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
-from sardonyx.spark.sources.options import idle_options, is_read_by, lossy_warnings
+from sardonyx.spark.sources.options import idle_options, lossy_warnings
 from sardonyx.subscriptions.streams import StreamTally
 
 __all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "lossy_options"]
@@ -25,33 +25,22 @@ __all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "lossy_options"]
 SHARED_TIMES = "sardonyx_shared_times"
 """The name of the metric of `JoinAdvice.metrics`."""
 
-_KAFKA_STARTS = {"startingoffsets", "startingtimestamp", "startingoffsetsbytimestamp"}
 _LOG = logging.getLogger("sardonyx")
 
 
-def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_stream: bool) -> Iterator[str]:
-    """A message for each option that makes Spark skip documents or read its own output, or that has no effect."""
+def lossy_options(spark: SparkSession, settings: PipelineSettings) -> Iterator[str]:
+    """A message for each option that makes Spark skip documents, or that has no effect."""
     source = settings.source
     yield from lossy_warnings(spark, source.options, of_files=source.format.lower() in (*FILE_SOURCES, "delta"))
-    if "/**/" in f"/{source.path}" and source.format.lower() in FILE_SOURCES and not source.all_files:
-        remedy = "set all_files" if source.format == "binaryFile" else "use the source option recursiveFileLookup"
-        yield f"Spark takes ** in {source.path} for exactly one folder; to read the files at other depths, {remedy}"
     if source.format == "binaryFile":
         yield from idle_options(source.options, streaming=settings.checkpoint is not None).values()
-    if is_new_stream and source.format == "kafka" and _KAFKA_STARTS.isdisjoint(map(str.lower, source.options)):
+    elif "/**/" in f"/{source.path}" and source.format.lower() in FILE_SOURCES:
         yield (
-            "this new stream starts at the end of its topics, and skips the records that they hold now. Set the source "
-            "option startingOffsets to earliest (with a new checkpoint) to read those, or to latest to confirm"
+            f"Spark takes ** in {source.path} for exactly one folder; to read the files at other depths, use the "
+            "source option recursiveFileLookup"
         )
     if "mode" in map(str.lower, settings.sink.options) and settings.sink.format in (*FILE_SOURCES, "delta"):
         yield "the sink option mode has no effect: a stream appends, and sink.overwrite lets a run replace its results"
-    sink = settings.sink.location if settings.sink.format in ("delta", *FILE_FORMATS) else None
-    for name, folder in {"sink": sink, "checkpoint": settings.checkpoint}.items():
-        if folder is not None and is_read_by(spark, source, folder):
-            yield (
-                f"the {name} {folder} is inside the source, so its files are read as documents and become dead "
-                f"letters: move the {name}, or set the source option pathGlobFilter"
-            )
 
 
 class DocumentAdvice:

@@ -24,7 +24,8 @@ from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
 from sardonyx.spark.publishing.row_task import RowTask
 from sardonyx.spark.publishing.rows import select_records, select_rows
-from sardonyx.spark.sources.kafka_frames import has_record_times, takes_records, warn_of_options
+from sardonyx.spark.sources.kafka_frames import has_record_times, takes_records
+from sardonyx.spark.sources.skipped.reader_options import check_readers
 from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
 from sardonyx.store import pipelines, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
@@ -81,6 +82,7 @@ def publish_each_batch(
 
     Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source. A batch
     raises it if a source of the stream has `failOnDataLoss` off, or if it needs Kafka's columns and lacks one.
+    The stream's readers must state the options that `match_each_batch` needs.
     The first batch raises it if a join reads files or a table for which neither `timestamp` nor the service gives a
     time. `timestamp=lit(None)` dates their rows on arrival, although a backlog can then cause false absences.
 
@@ -149,7 +151,8 @@ class PublishEachBatch:
         """Refuse a query that may skip data unnoticed, and tell the service if its checkpoint is new."""
         if (run_id := query.run_id()) == self._adopted:
             return
-        if any((name.lower(), value.lower()) == ("failondataloss", "false") for name, value in query.source_options()):
+        options = {(name.lower(), value.lower()) for source in query.source_options() for name, value in source.items()}
+        if ("failondataloss", "false") in options:
             raise SettingsError(
                 "with failOnDataLoss=false, Spark skips deleted records, and the service's joins would take them for "
                 "silence. Remove that option, and after a loss start with a new checkpoint"
@@ -206,10 +209,10 @@ class PublishEachBatch:
         """The columns for `RowTask`. The first batch logs how its reading differs from that of the service."""
         payload, document_id, timestamp = self._columns
         advises = not self._has_advised
+        if advises:
+            check_readers(batch, reads_headers=payload is None)
         if payload is None:
             rows = select_records(batch, timestamp)
-            if advises:
-                warn_of_options(batch)
             self._has_advised = True
             return rows
         is_undated_stream = timestamp is None and Execution.current(batch.sparkSession) is not None

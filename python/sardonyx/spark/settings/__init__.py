@@ -102,11 +102,6 @@ class SourceSettings(Settings, frozen=True):
         description="Whether a record's id ends in `#` and its number, or in `@` and its byte offset. With offsets, "
         "many tasks can read one uncompressed dump.",
     )
-    all_files: bool = Field(
-        default=False,
-        description="Read a path as `sardonyx match` does: also empty files and names that start with `_`, and the "
-        "rows of `.parquet` and `.jsonl` files as documents.",
-    )
     partition_columns: dict[str, str] = Field(
         default={}, description="Columns for folders such as `day=2026-05-01`, with their SQL types: `{day: date}`."
     )
@@ -154,8 +149,6 @@ class SourceSettings(Settings, frozen=True):
 
     @model_validator(mode="after")
     def _suits_its_files(self) -> SourceSettings:
-        if self.all_files and not (self.format == "binaryFile" and self.path and self.is_read_by_tasks):
-            raise SettingsError("source.all_files is for the format binaryFile, with path and no payload expression")
         if taken := _RESULT_COLUMNS.intersection(map(str.lower, [*self.partition_columns, self.path_column or ""])):
             raise SettingsError(f"the path or partition column {min(taken)!r} has the name of a column of results")
         return self
@@ -193,8 +186,7 @@ class SinkSettings(Settings, frozen=True):
     by_outcome: bool = Field(
         default=False,
         description="For files: partition each batch into `outcome=notification` and `outcome=dead_letter`, with the "
-        "fields of `error` as columns. Without a checkpoint, a run then replaces the previous one. A directory keeps "
-        "the layout that it began with.",
+        "fields of `error` as columns. A directory keeps the layout that it began with.",
     )
     overwrite: bool = Field(
         default=False,

@@ -369,6 +369,8 @@ class _BatchDirectories(Sink):
             )
         elif found is not None and found.format != self._settings.format:
             raise self._refusal(f"{found.format} files", f"keep sink.format {found.format}, or use an empty directory")
+        elif checkpoint is None and not self._settings.overwrite:
+            raise exists_error(self._directory)
         return Owner(run, self._settings.format, by_outcome)
 
     def _refusal(self, held: str, remedy: str) -> SettingsError:
@@ -385,8 +387,6 @@ class _BatchDirectories(Sink):
             store_fields(self._directory, self._fields)
         if found != self._owner:
             self._owner.mark(self._directory)
-        elif self._checkpoint is None:
-            _LOG.warning("replacing the results of the previous run in %s", self._directory)
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher | None) -> None:
         """Write or replace the directory of a batch."""

@@ -30,12 +30,12 @@ from sardonyx.spark.settings import PipelineSettings, SourceSettings
 from sardonyx.spark.settings.tuning import source_session
 from sardonyx.spark.sources.access import direct_storage
 from sardonyx.spark.sources.envelopes import unwrapped, unwrapped_runs
-from sardonyx.spark.sources.files import FileSource
+from sardonyx.spark.sources.files import IS_REPLACED, FileSource
 from sardonyx.spark.sources.frames import run_lookups
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
 from sardonyx.spark.sources.kafka_frames import PARTITION_COLUMNS, STATED, headers_of, read_task, transport_time
 from sardonyx.spark.sources.messages import headers_named
-from sardonyx.spark.sources.options import is_on, is_read_by, source_files, without_marks
+from sardonyx.spark.sources.options import is_on, pipeline_files, without_marks
 from sardonyx.spark.sources.reader import SplitReader
 from sardonyx.spark.sources.records import document_rows, payload_rows
 from sardonyx.spark.sources.skipped.checks import OpenedFiles
@@ -101,24 +101,19 @@ def _file_source(
 ) -> FileSource:
     """Ids are relative to the source's folder, and a file that has vanished is a dead letter."""
     source, is_stream = settings.source, settings.checkpoint is not None
-    storage = _direct_storage(spark, source, place) if source.format == "binaryFile" else None
-    for folder in filter(None, [settings.checkpoint, settings.sink.location] if source.all_files else []):
-        if is_read_by(spark, source, folder):
-            raise SettingsError(
-                f"with source.all_files, the run would read its own files in {folder}; move that folder"
-            )
-    if source.all_files and place.root:
+    is_files = source.format == "binaryFile"
+    storage = _direct_storage(spark, source, place) if is_files else None
+    if is_files and place.root:
         refuse_tables([place.root], lambda path: HadoopPath(spark, path, source.options).exists())
     reports = None if opened is None else collector(spark.sparkContext, opened)
     reader = SplitReader(
         storage or LocalStorage(("/",)),
         file_reader(settings, spark),
         source.stream,
-        DocumentColumns(optional=(), reported=("stream", "timestamp")) if source.all_files else None,
+        DocumentColumns(optional=(), reported=("stream", "timestamp")) if is_files else None,
         waits=is_stream or source.record is not None,
         on_open=None if reports is None else lambda path, times: reports.add([(path, times)]),
         splits_rows=source.record != settings.record,
-        warns_of_tables=not source.all_files,
     )
     files = FileSource(
         reader, "direct" if storage else "chunks", source.options, name=_NAME, has_paths=source._has_paths
@@ -159,7 +154,7 @@ def _parquet_source(
 def _listing(found: DataFrame, columns: dict[str, Column], place: SourceFiles) -> DataFrame:
     """The rows for a `FileSource`, with the columns that the documents of each file share."""
     shared = {name: column for name, column in columns.items() if name != "payload"}
-    shared |= {name: sf.col(name) for name in ("path", "length") if name in found.columns}
+    shared |= {name: sf.col(name) for name in ("path", "length", IS_REPLACED) if name in found.columns}
     return _select(found, **shared, **{_NAME: sf.col("path") if place.root is None else _below("path", place.root)})
 
 
@@ -173,13 +168,13 @@ def _load(spark: SparkSession, settings: PipelineSettings) -> tuple[DataFrame, S
     """The source as Spark's reader gives it, in a private session."""
     # Spark binds these settings when it analyses a plan, and packs files as the reader's session says. So a private
     # copy of the session reads, and the caller's, unchanged, gets the plan: a query is then among its `streams`.
-    source, files = settings.source, source_files(spark, settings.source)
+    source, files = settings.source, pipeline_files(spark, settings)
     private = source_session(spark, settings, has_local_documents=files.is_local)
     reader: Any = (private.read if settings.checkpoint is None else private.readStream).format(source.format)
     if source.columns is not None:
         reader = reader.schema(source.columns)
     found = reader.options(**files.options).load(*([] if files.path is None else [files.path]))
-    return without_marks(found) if source.all_files else found, files
+    return without_marks(found) if source.format == "binaryFile" else found, files
 
 
 def _columns(found: DataFrame, settings: PipelineSettings, place: SourceFiles) -> dict[str, Column]:

@@ -26,7 +26,10 @@ from sardonyx.spark.sources.reader import Split, SplitReader
 from sardonyx.spark.sources.storage import without_scheme
 from sardonyx.system.growing import wait_for_writer
 
-__all__ = ["FileSource", "TaskInput", "Work"]
+__all__ = ["IS_REPLACED", "FileSource", "TaskInput", "Work"]
+
+IS_REPLACED = "sardonyx_is_replaced"
+"""An optional column of a listing: whether the row reports new content under a name that the stream has taken."""
 
 
 class TaskInput(NamedTuple):
@@ -76,6 +79,8 @@ class FileSource:
         columns = [*sorted({self.path, self.name, "length"}), size_hint(self.growth)]
         if self.transport == "content":
             columns.append("content")
+        if IS_REPLACED in listing.columns:
+            columns.append(IS_REPLACED)
         if listing.isStreaming:
             columns.append("unix_micros(current_timestamp()) AS now_us")
         return self.map_splits(listing.selectExpr(*columns), partial(self.run, work), schema)
@@ -98,7 +103,7 @@ class FileSource:
         found = reassembled(listing, self.path, self.name) if self.transport == "chunks" else self._listed(listing)
         for split in found:
             if (name := self.rename(split.name)) is not None:
-                yield split._replace(name=name)
+                yield split._replace(name=name, is_replaced=_is_replaced(split))
 
     def _listed(self, listing: Iterable[pa.RecordBatch]) -> Iterator[Split]:
         for files in listing:
@@ -124,6 +129,15 @@ class FileSource:
             for run in self.unwrap(self.reader.runs([split])):
                 paths.extend(repeat(escaped(split.path), row_count(run)))
                 yield run
+
+
+def _is_replaced(split: Split) -> bool:
+    listing = split.listing
+    return (
+        listing is not None
+        and listing.schema.get_field_index(IS_REPLACED) >= 0
+        and listing[IS_REPLACED][split.row].as_py()
+    )
 
 
 def _in_listing(listing: pa.RecordBatch, function: SplitFunction, splits: Iterator[Split]) -> Iterator[pa.RecordBatch]:

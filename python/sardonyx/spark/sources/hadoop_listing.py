@@ -19,7 +19,17 @@ from sardonyx.spark.jvm.hadoop import HadoopFileSystem, is_glob, without_authori
 from sardonyx.spark.sources.storage import Entry
 from sardonyx.system.storage.copies import TemporaryPath
 
-__all__ = ["ANY_FILE_AGE", "BOOKKEEPING", "FILE_SOURCES", "MARK", "Listed", "SourceFiles", "listing", "walk"]
+__all__ = [
+    "ANY_FILE_AGE",
+    "BOOKKEEPING",
+    "FILE_SOURCES",
+    "MARK",
+    "REPLACEMENT",
+    "Listed",
+    "SourceFiles",
+    "listing",
+    "walk",
+]
 
 FILE_SOURCES = ("avro", "binaryfile", "csv", "json", "orc", "parquet", "text", "xml")
 """The formats, in lower case, whose files Spark finds by listing folders."""
@@ -39,12 +49,15 @@ BOOKKEEPING = re.compile(
 MARK = "=sardonyx="
 """The text that `jvm/AllFiles.java` inserts into file names. Checkpoints store it, so it must not change."""
 
+REPLACEMENT = re.compile(f"_{MARK}=replaced=[0-9]+=")
+"""The prefix with which that view shows the name of a replaced file again. It holds the new modification time."""
+
 
 class SourceFiles(NamedTuple):
     """A source as Spark's reader takes it."""
 
     path: str | None
-    """`SourceSettings.path`: absolute, and escaped where it only looks like a glob pattern. With `all_files`, it is the
+    """`SourceSettings.path`: absolute, and escaped where it only looks like a glob pattern. For `binaryFile`, it is the
     `root`, and the option `sardonyx.patterns` selects the files."""
     root: str | None
     """The part of the path before its first wildcard, to which the ids of documents are relative."""
@@ -95,6 +108,8 @@ def walk(entries: Iterable[Entry], children: Callable[[str], list[Entry]], depth
     """The given entries and all files below them, each marked as hidden if Spark skips its name."""
     for entry in entries:
         name, path = entry.path.rpartition("/")[2], without_authority(entry.path).replace(MARK, "")
+        if REPLACEMENT.match(name):  # a listener of a query lists in that query's thread
+            continue
         is_hidden = name.startswith(".") or name.endswith("._COPYING_") or (name.startswith("_") and "=" not in name)
         if not entry.is_folder:
             kind = "hidden" if is_hidden else "unreadable" if entry.error else "file"

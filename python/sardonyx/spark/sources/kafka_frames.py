@@ -6,9 +6,6 @@ deadlines need.
 
 from __future__ import annotations
 
-import logging
-from contextlib import suppress
-
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 
@@ -16,8 +13,6 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.messages import HEADERS, MessageReader
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import as_text
-from sardonyx.spark.jvm.queries import Execution
-from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.schemas import POSITION_ID
 from sardonyx.spark.sources.messages import NO_HEADERS, ReadTask, headers_named
 
@@ -31,7 +26,6 @@ __all__ = [
     "read_task",
     "takes_records",
     "transport_time",
-    "warn_of_options",
 ]
 
 PARTITION_COLUMNS = ("topic", "partition")
@@ -41,7 +35,6 @@ STATED = "sardonyx_read"
 """The temporary column with the result of `ReadTask`."""
 
 _TYPES = {"value": "binary", "topic": "string", "partition": "int", "offset": "bigint", "timestamp": "timestamp"}
-_LOG = logging.getLogger("sardonyx")
 
 
 def takes_records(payload: str | Column | None, document_id: str | Column | None) -> bool:
@@ -67,23 +60,6 @@ def has_record_times(frame: DataFrame) -> bool:
     types = dict(frame.dtypes)
     is_from_kafka = "timestampType" in types or {"topic", "partition"} <= types.keys()
     return is_from_kafka and types.get("timestamp") == "timestamp"
-
-
-def warn_of_options(batch: DataFrame) -> None:
-    """In `foreachBatch`: log the options that `sardonyx run` sets, and that the user's reader of Kafka lacks."""
-    if "headers" not in batch.columns:
-        _LOG.warning(
-            "the DataFrame lacks the column headers, so the ids, streams, times and charsets in the headers of Kafka's "
-            'records are ignored. Give the reader the option includeHeaders="true"'
-        )
-    with suppress(Py4JError, KeyError):  # this Spark does not show the options
-        query = None if is_connect(batch.sparkSession) else Execution.current(batch.sparkSession)
-        names = [] if query is None else [name.lower() for name, _ in query.source_options()]
-        if names.count("kafka.isolation.level") < names.count("kafka.bootstrap.servers"):
-            _LOG.warning(
-                "Spark also reads the records of aborted Kafka transactions. Give the reader the option "
-                'kafka.isolation.level="read_committed", or "read_uncommitted" to confirm that'
-            )
 
 
 def headers_of(records: DataFrame, *, with_times: bool) -> Column:

@@ -15,7 +15,7 @@ from urllib.parse import unquote
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.jvm.hadoop import without_authority
-from sardonyx.spark.sources.hadoop_listing import MARK
+from sardonyx.spark.sources.hadoop_listing import MARK, REPLACEMENT
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 
 __all__ = ["LoggedFile", "SparkLogs", "unshared"]
@@ -32,6 +32,8 @@ class LoggedFile(NamedTuple):
     """When Spark listed it."""
     offset: int
     """The number of its entry in the source's log."""
+    has_mark: bool
+    """Whether Spark knows it under a path with the `MARK`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +93,8 @@ class SparkLogs:
             with _opened(log, name) as lines:
                 for line in islice(lines, 1, None):
                     entry = json.loads(line.decode())
-                    path = unquote(without_authority(entry["path"])).replace(MARK, "")
-                    yield LoggedFile(path, entry["timestamp"], entry["batchId"])
+                    path = REPLACEMENT.sub("", unquote(without_authority(entry["path"]))).replace(MARK, "")
+                    yield LoggedFile(path, entry["timestamp"], entry["batchId"], MARK in entry["path"])
 
     def _last(self, log: str) -> int:
         return max((int(name) for name in (self.folder / log).plain_names() if name.isdecimal()), default=-1)

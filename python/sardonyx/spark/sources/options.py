@@ -12,17 +12,24 @@ from pyspark.sql import functions as sf
 from sardonyx.errors import SettingsError
 from sardonyx.spark.jvm.files import all_files_options
 from sardonyx.spark.jvm.hadoop import HadoopPath, escaped, is_glob, without_authority
-from sardonyx.spark.portability import require_classic
-from sardonyx.spark.settings import SourceSettings
-from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, BOOKKEEPING, FILE_SOURCES, MARK, SourceFiles
+from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings, SourceSettings
+from sardonyx.spark.sources.files import IS_REPLACED
+from sardonyx.spark.sources.hadoop_listing import (
+    ANY_FILE_AGE,
+    BOOKKEEPING,
+    FILE_SOURCES,
+    MARK,
+    REPLACEMENT,
+    SourceFiles,
+)
 from sardonyx.system.locations import is_remote, uri_scheme
 
 __all__ = [
     "idle_options",
     "is_on",
-    "is_read_by",
     "listing_options",
     "lossy_warnings",
+    "pipeline_files",
     "resolved",
     "source_files",
     "without_marks",
@@ -30,6 +37,7 @@ __all__ = [
 
 _WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
 """Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
+_KAFKA_STARTS = {"startingoffsets", "startingtimestamp", "startingoffsetsbytimestamp"}
 _WILDCARD = re.compile(r"(?<!\\)[*?\[{]")
 _FOR_LISTING = re.compile(
     r"(?i).*\..*|(base)?path|pathGlobFilter|recursiveFileLookup|modified(Before|After)|timeZone|ignore(Corrupt|Missing)Files"
@@ -84,37 +92,60 @@ def is_on(spark: SparkSession, options: Mapping[str, str], name: str) -> bool:
 
 
 def listing_options(
-    spark: SparkSession, uri: str, options: Mapping[str, str], *, all_files: Mapping[str, str]
+    spark: SparkSession, uri: str, options: Mapping[str, str], *, roots: Mapping[str, str]
 ) -> dict[str, str]:
     """The options of `binaryFile` for a qualified URI.
 
-    `all_files` has the root of each pattern. Spark must be given these roots, and the listing needs `without_marks`.
+    `roots` has the root of each pattern. Spark must be given these roots, and the listing needs `without_marks`.
+    Without access to the JVM it is empty, and Spark's own rules select the files.
     """
     defaults = {"recursiveFileLookup": "true", **ANY_FILE_AGE, **({} if is_remote(uri) else _WITHOUT_CHECKSUMS)}
     given = {name.lower(): name for name in options}
     chosen = {name: value for name, value in defaults.items() if name.lower() not in given} | dict(options)
-    if not all_files:
+    if not roots:
         return chosen
-    require_classic("all_files", spark)
     if glob := given.get("pathglobfilter"):
         chosen |= {"sardonyx.glob": chosen[glob], glob: f"{{{chosen[glob]},_{MARK}*}}"}
-    for root in {root for pattern, root in all_files.items() if _WILDCARD.search(pattern)}:
+    for root in {root for pattern, root in roots.items() if _WILDCARD.search(pattern)}:
         if chosen.get(given.get("recursivefilelookup", ""), "true").lower() != "true":
-            raise SettingsError("with all_files, a pattern selects the folders: remove the option recursiveFileLookup")
+            raise SettingsError("a pattern selects the folders: remove the option recursiveFileLookup")
         if HadoopPath(spark, root, options).exists("_spark_metadata"):  # Spark would read only the files in that log
             raise SettingsError(f"{root} is the sink of a stream: give that folder without a pattern")
     rules = {
         "sardonyx.mark": MARK,
-        "sardonyx.patterns": "\n".join(all_files),
-        "sardonyx.roots": "\n".join(all_files.values()),
+        "sardonyx.patterns": "\n".join(roots),
+        "sardonyx.roots": "\n".join(roots.values()),
         "sardonyx.bookkeeping": BOOKKEEPING.pattern,
     }
     return chosen | rules | all_files_options(spark, uri_scheme(uri) or "file", chosen)
 
 
 def without_marks(listing: DataFrame) -> DataFrame:
-    """A listing of `all_files` with the real paths."""
-    return listing.withColumn("path", sf.expr(f"replace(path, '{MARK}', '')"))
+    """A listing of `listing_options` with the real paths. That of a stream also gets the column `IS_REPLACED`."""
+    if not listing.isStreaming:
+        return listing.withColumn("path", sf.expr(f"replace(path, '{MARK}', '')"))
+    path = f"replace(regexp_replace(path, '{REPLACEMENT.pattern}', ''), '{MARK}', '')"
+    return listing.withColumns({"path": sf.expr(path), IS_REPLACED: sf.expr(f"path RLIKE '{REPLACEMENT.pattern}'")})
+
+
+def pipeline_files(spark: SparkSession, settings: PipelineSettings) -> SourceFiles:
+    """`source_files` without the pipeline's own sink and checkpoint. Raises `SettingsError` if one is the source."""
+    source = settings.source
+    files = source_files(spark, source)
+    if (root := files.option("sardonyx.roots")) is None:
+        return files
+    listed = HadoopPath(spark, root, source.options)
+    is_selective = files.option("sardonyx.glob") or _WILDCARD.search(files.option("sardonyx.patterns") or "")
+    outer = resolved(listed).rstrip("/")
+    omitted = []
+    sink = settings.sink.location if settings.sink.format in ("delta", *FILE_FORMATS) else None
+    for folder in filter(None, [settings.checkpoint, sink]):
+        inner = resolved(HadoopPath(spark, folder, source.options | settings.sink.options))
+        if inner.startswith(f"{outer}/"):
+            omitted.append(without_authority(str(listed)).rstrip("/") + inner.removeprefix(outer))
+        elif inner == outer and not is_selective:
+            raise SettingsError(f"the run would read its own files in {root}: move the sink or the checkpoint")
+    return files._replace(options=files.options | {"sardonyx.omitted": "\n".join(omitted)}) if omitted else files
 
 
 def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
@@ -128,7 +159,11 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
         defaults["kafka.isolation.level"] = "read_committed"
         if "includeheaders" not in map(str.lower, source.options):
             defaults["includeHeaders"] = "true"
+        if _KAFKA_STARTS.isdisjoint(map(str.lower, source.options)):  # a checkpoint's offsets outrank it
+            defaults["startingOffsets"] = "earliest"
     options, root, patterns = defaults | source.options, None, {}
+    if is_binary and path is None and location:
+        path = uri
     if path is not None:
         steps, literal = path.rstrip("/").split("/"), 0
         for count, step in enumerate(steps, 1) if source.format.lower() in FILE_SOURCES else ():
@@ -138,30 +173,16 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
             path = "/".join([escaped("/".join(steps[:literal])), *steps[literal:]])
         fixed = next((at for at in range(literal, len(steps)) if _WILDCARD.search(steps[at])), len(steps))
         root = "/".join(steps[:fixed])
-        if source.all_files:
+        if is_binary:
             patterns = {path: f"{root}/"}
             path = "/".join([*path.split("/")[:fixed], ""])  # Hadoop needs the slash after a bucket's name
     if is_binary:
-        options = listing_options(spark, uri, source.options, all_files=patterns)
-    return SourceFiles(path, root, options, is_local)
+        options = listing_options(spark, uri, source.options, roots=patterns)
+        if source.path is None:  # Spark refuses a path that is given twice
+            options.pop("path", None)
+    return SourceFiles(path, None if source.path is None else root, options, is_local)
 
 
 def resolved(path: HadoopPath) -> str:
     """A spelling of the path that can be compared with others."""
     return os.path.realpath(without_authority(str(path))) if path.is_local else str(path).rstrip("/")
-
-
-def is_read_by(spark: SparkSession, source: SourceSettings, folder: str) -> bool:
-    """Whether a source of documents reads all files of a folder, because it lies below the source's path."""
-    if source.format != "binaryFile" or source.path is None:
-        return False
-    files = source_files(spark, source)
-    if files.root is None or _WILDCARD.search(files.option("sardonyx.patterns") or files.path or ""):
-        return False  # a pattern selects the files
-    if files.option("pathGlobFilter") or (files.option("recursiveFileLookup") or "").lower() != "true":
-        return False
-    root, inner = (f"{resolved(HadoopPath(spark, each, source.options))}/" for each in (files.root, folder))
-    steps = inner.removeprefix(root).split("/")
-    return inner.startswith(root) and not any(
-        step.startswith("." if source.all_files else ("_", ".")) for step in steps
-    )

@@ -67,13 +67,13 @@ class GivenPaths:
             raise SettingsError("Spark lists the files for a stream or for options, so give the path as a URI")
         self._storage = self._direct_storage() if filesystem is None else ArrowStorage(filesystem)
 
-    def map(self, source: FileSource, work: Work, schema: StructType, *, all_files: bool) -> DataFrame:
+    def map(self, source: FileSource, work: Work, schema: StructType) -> DataFrame:
         """`FileSource.map` of the files. Raises `FileNotFoundError`, `SettingsError` and `OSError`."""
         if (storage := self._storage) is None:
             locations = [locate(path, self._qualified, self._exists) for path in self._paths]
             refuse_tables((location.root for location in locations), self._exists)
             source = replace(source, transport="chunks" if self._has_jvm else "content", options=self._options)
-            return self._map_listed(source, work, schema, locations, all_files)
+            return self._map_listed(source, work, schema, locations)
         lookup = partial(_look_up, storage, self._paths, os.getcwd(), lists=not self._is_listed_by_spark)
         ((locations, splits, warnings),) = run_lookups(self._spark, [lookup])
         for warning in warnings:
@@ -83,27 +83,30 @@ class GivenPaths:
             storage = LocalStorage(tuple(location.root for location in locations if location.root not in files))
         source = replace(source, reader=replace(source.reader, storage=storage, waits=self._streaming))
         if self._is_listed_by_spark:
-            return self._map_listed(source, work, schema, locations, all_files)
+            return self._map_listed(source, work, schema, locations)
         return over_splits(self._spark, splits, source.reader, partial(source.run, work), schema, source.growth)
 
     def _map_listed(
-        self, source: FileSource, work: Work, schema: StructType, locations: Sequence[Location], all_files: bool
+        self, source: FileSource, work: Work, schema: StructType, locations: Sequence[Location]
     ) -> DataFrame:
-        patterns, options = [place.glob(() if all_files else place.leading_steps) for place in locations], self._options
+        patterns, options = (
+            [place.glob(() if self._has_jvm else place.leading_steps) for place in locations],
+            self._options,
+        )
         for warning in lossy_warnings(self._spark, options, of_files=True):
             _LOG.warning("%s", warning)
         omits_files = "**" in (steps := locations[0].pattern) and steps not in (("**",), ("**", "*"))
-        if omits_files and not all_files and "cleansource" in map(str.lower, options):
-            _LOG.warning("without all_files, cleanSource is off: it would remove files that %s omits", locations[0])
+        if omits_files and not self._has_jvm and "cleansource" in map(str.lower, options):
+            _LOG.warning("in this session, cleanSource is off: it would remove files that %s omits", locations[0])
             options = {name: value for name, value in options.items() if name.lower() != "cleansource"}
-        whole_patterns = {place.glob(place.pattern): place.root for place in locations if all_files}
-        options = listing_options(self._spark, locations[0].root, options, all_files=whole_patterns)
+        whole_patterns = {place.glob(place.pattern): place.root for place in locations if self._has_jvm}
+        options = listing_options(self._spark, locations[0].root, options, roots=whole_patterns)
         reader = (self._spark.readStream if self._streaming else self._spark.read).options(**options)
         files = binary_files(reader, patterns[0] if self._streaming else patterns, _BINARY_FILE)
         if not self._has_jvm:
             report_skipped_files(self._spark, self._storage, locations, self._options, streaming=self._streaming)
         elif self._streaming:
-            source = replace(source, reader=replace(source.reader, on_open=watch_skipped_files(files, locations[0])))
+            source = replace(source, reader=replace(source.reader, on_open=watch_skipped_files(files)))
         else:
             skipped_files(files)
         if not self._streaming:  # Spark gives the largest files first

@@ -33,6 +33,9 @@ type OnOpen = Callable[[str, tuple[int, int] | None], None]
 
 _SMALL_FILE_BYTES = 256 * 1024
 _RUN_BYTES = 4 * 1024 * 1024
+_REPLACED = (
+    "the file has changed since the stream took it, and a stream reads each name once: give the new content a new name"
+)
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -55,6 +58,8 @@ class Split(NamedTuple):
     listing: pa.RecordBatch | None = None
     """The rows of Spark's listing, of which `row` describes this file."""
     row: int = 0
+    is_replaced: bool = False
+    """Whether the stream has taken a file of this name before, so that this one is a dead letter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +82,6 @@ class SplitReader:
     """Whether a listed file that cannot be opened fails the task, instead of being a dead letter."""
     splits_rows: bool = True
     """False for the `record` of a draft, which is for files: as in `read_tables`, each row stays one document."""
-    warns_of_tables: bool = False
 
     def is_table(self, split: Split) -> bool:
         """Whether the documents are in the rows of the file."""
@@ -89,7 +93,7 @@ class SplitReader:
         are_plain = isinstance(self.storage, LocalStorage) and self.reader.keeps_payloads
         for split in splits:
             self._begin(split)
-            is_plain = are_plain and not (split.error or split.content or self.is_table(split))
+            is_plain = are_plain and not (split.error or split.is_replaced or split.content or self.is_table(split))
             may_be_small = is_plain and split.size <= _SMALL_FILE_BYTES
             if not (may_be_small and small_files.add(split.name, without_scheme(split.path), split.size)):
                 yield from small_files.take()
@@ -116,12 +120,11 @@ class SplitReader:
                 times = status.st_mtime_ns // 10**6, status.st_ctime_ns
         if self.on_open is not None:
             self.on_open(split.path, times)
-        if self.warns_of_tables and rows.holds_many(split.name, self.reader):
-            message = "files such as %r are not read as tables of documents, unless you set source.all_files"
-            _LOG.warning(message, split.name, extra={"sardonyx_topic": message})
 
     def _read(self, split: Split) -> Iterator[Item | Records | Run]:
-        if split.content is not None:
+        if split.is_replaced:
+            yield Item("", None, unreadable(_REPLACED))
+        elif split.content is not None:
             yield from self._parts(split, split.content)
         elif not isinstance(file := self._open(split), str):
             with file:
@@ -129,7 +132,7 @@ class SplitReader:
                 self._check(split, version)
                 yield from self._parts(split, file)
                 self._check(split, version)
-        elif self.columns is None:
+        elif self.columns is None or not self.columns.is_strict:
             yield self.reader.failure(unreadable(file))
         else:
             yield Item("", None, MissingPayloadError(file))

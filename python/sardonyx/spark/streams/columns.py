@@ -8,7 +8,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.joins.columns import SESSION_ZONE, LocalZones, WitnessColumns
-from sardonyx.spark.sources.kafka_frames import RecordColumns, check_records, warn_of_options
+from sardonyx.spark.sources.kafka_frames import RecordColumns, check_records
 
 __all__ = ["DocumentColumns", "KafkaColumns", "StreamColumns"]
 
@@ -35,9 +35,6 @@ class StreamColumns:
 
     def check(self, frame: DataFrame) -> None:
         """Raise `SettingsError` if `add_to` cannot take this DataFrame."""
-
-    def warn_of_options(self, batch: DataFrame) -> None:
-        """In `foreachBatch`: log the options that the stream's reader should have."""
 
     def add_to(self, frame: DataFrame) -> DataFrame:
         """The DataFrame with the `named` columns."""
@@ -66,10 +63,6 @@ class KafkaColumns(StreamColumns):
     def check(self, frame: DataFrame) -> None:
         """Require Kafka's columns."""
         check_records(frame)
-
-    def warn_of_options(self, batch: DataFrame) -> None:
-        """Log the options that the reader of Kafka lacks."""
-        warn_of_options(batch)
 
     def add_to(self, frame: DataFrame) -> DataFrame:
         """Add the ids, streams and times that the records state."""

@@ -77,6 +77,9 @@ def match_each_batch(
     charsets as `sardonyx run` does, and adds the columns `document_id` and `stream`. The arguments `stream` and
     `timestamp` outrank a record's headers. For any other DataFrame, name both columns.
 
+    A reader of files must state `maxFileAge`. A reader of Kafka must state `kafka.isolation.level`, and without named
+    columns also `includeHeaders`. Otherwise `EachBatch.attach` or the first batch raises `SettingsError`.
+
     `write(matched, batch_id)` gets the batch with the new column `matches`. Before that, the generation is pinned in
     the folder `checkpoint`, so a batch that Spark replays after a crash has the same results. Let `write` replace or
     skip what it wrote for the same `batch_id`; the output is then exactly-once. The time of the pin is the default
@@ -135,7 +138,8 @@ def match_each_batch(
     options = JoinOptions(settings, joins_on, with_kind, with_uncertainty)
     opened = open_checkpoint(place, followed, options, allow_state_loss=allow_state_loss)
     readers = OwnReaders(SourceState(place.folder, place.logs))
-    handler = CallbackHandler(MatchColumn(columns, arrival, typed_fields), readers, write, write_joined, on_batch)
+    column = MatchColumn(columns, arrival, typed_fields)
+    handler = CallbackHandler(column, readers, write, write_joined, on_batch, reads_headers=is_kafka)
     each = EachBatch(opened, followed, columns, options, handler, notification_ids, is_remote=uses_connect())
     opened.mark_new()
     return each
@@ -195,10 +199,11 @@ class EachBatch:
 
         That is the stateful operator if joins run on the executors, and in a new checkpoint a second source, by which
         deadlines fire when no document arrives. A stream that began with `attach` needs it at every start. Its
-        `checkpointLocation` is `checkpoint`. Raises `SettingsError` if this Spark cannot run that operator, or if the
-        stream needs Kafka's columns and lacks one.
+        `checkpointLocation` is `checkpoint`. Raises `SettingsError` if this Spark cannot run that operator, if the
+        stream needs Kafka's columns and lacks one, or if its reader lacks an option that `match_each_batch` needs.
         """
         self._columns.check(documents)
+        self._handler.check_source(documents)
         writer = self._joins.attach(documents).writeStream.foreachBatch(self)
         return writer.option("checkpointLocation", self.checkpoint.logs.folder.uri)
 
@@ -223,7 +228,7 @@ class EachBatch:
         """Check that a batch continues the checkpoint, and return it with the columns of its documents."""
         rows = self._joins.read(self._handler.documents(batch))
         if self.matcher is None:
-            self._columns.warn_of_options(rows)
+            self._handler.check_source(rows)
             if self._is_remote:  # the client may not see the server's files
                 upgrade(self.checkpoint.folder, self._followed.directory, self._followed.limits)
         self.checkpoint.enter(batch.sparkSession, batch_id)

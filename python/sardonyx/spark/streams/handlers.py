@@ -18,6 +18,7 @@ from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.job_descriptions import described
 from sardonyx.spark.sources.kafka_frames import STATED
 from sardonyx.spark.sources.skipped.own_readers import OwnReaders
+from sardonyx.spark.sources.skipped.reader_options import check_readers
 from sardonyx.spark.streams.columns import DocumentColumns, StreamColumns
 from sardonyx.spark.streams.reports import BatchReport
 from sardonyx.spark.streams.stream_joins import Joined
@@ -51,6 +52,9 @@ class BatchHandler(ABC):
     def documents(self, source_rows: DataFrame) -> DataFrame:
         """The documents in the rows of a batch."""
         return source_rows
+
+    def check_source(self, documents: DataFrame) -> None:  # noqa: B027
+        """Raise `SettingsError` if the stream must not start. It gets the stream in `attach`, and the first batch."""
 
     def prepare(self, spark: SparkSession, *, has_ticks: bool) -> None:  # noqa: B027
         """Called before the subscriptions are polled. With `has_ticks`, the query's last source is Sardonyx's."""
@@ -113,6 +117,11 @@ class CallbackHandler(BatchHandler):
     write_matched: Write
     write_joined: Write | None
     on_batch: Callable[[BatchReport], None] | None
+    reads_headers: bool
+
+    def check_source(self, documents: DataFrame) -> None:
+        """Refuse a reader of the user's that would skip or misread documents."""
+        check_readers(documents, reads_headers=self.reads_headers)
 
     def prepare(self, spark: SparkSession, *, has_ticks: bool) -> None:
         """Log the files that the user's readers skip."""

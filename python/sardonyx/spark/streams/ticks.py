@@ -48,7 +48,7 @@ class Ticks:
     def rows(self) -> DataFrame:
         """A stream with a row for each tick. It must be the last source in the query's plan."""
         # `availableNow` leaves the ticks of one run to the next, whose `write` may delete one that is being read.
-        reader = self.spark.readStream.option("ignoreMissingFiles", "true")
+        reader = self.spark.readStream.options(ignoreMissingFiles="true", maxFileAge="7d")
         # Given a folder, Spark demands that logged ticks are in it, which fails after the checkpoint has moved.
         return reader.text(f"{escaped(self._folder.uri)}/*.txt")
 

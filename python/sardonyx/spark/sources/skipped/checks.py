@@ -14,10 +14,18 @@ from typing import NamedTuple
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
-from sardonyx.spark.jvm.files import duration_ms
+from sardonyx.spark.jvm.files import announce_to_stream, duration_ms
 from sardonyx.spark.jvm.hadoop import HadoopPath, is_glob, without_authority
 from sardonyx.spark.portability import Py4JError
-from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, BOOKKEEPING, FILE_SOURCES, Listed, SourceFiles, listing
+from sardonyx.spark.sources.hadoop_listing import (
+    ANY_FILE_AGE,
+    BOOKKEEPING,
+    FILE_SOURCES,
+    MARK,
+    Listed,
+    SourceFiles,
+    listing,
+)
 from sardonyx.spark.sources.locations import name_matches
 from sardonyx.spark.sources.logs import SparkLogs, unshared
 from sardonyx.system.storage import Folder
@@ -46,10 +54,10 @@ OpenedFiles = deque[tuple[str, _Opened]]
 """The reports of the tasks of a stream about the files that they have opened."""
 
 _REASONS = {
-    "hidden": "their names start with '_' or '.'; rename them, or for '_' set all_files",
+    "hidden": "their names start with '_' or '.'; rename them",
     "unfinished": "their writer has not finished them",
     "unreadable": "they are links to nothing, or their names are not valid in the JVM's locale",
-    "empty": "they are empty; all_files makes them errors. Give a file a name with a leading '.' until it is complete",
+    "empty": "they are empty; give a file a name with a leading '.' until it is complete",
     "nested": "they are not in the folders of the table; set the source option recursiveFileLookup",
     "unlogged": "the folder is the sink of another stream, whose log _spark_metadata lacks them; move them elsewhere",
     "old": "they are older than the source option maxFileAge allows",
@@ -58,12 +66,10 @@ _REASONS = {
     "taken them, and it reads each name once; give new content a new name",
     "rewritten": "they changed while the stream ran; unless it had yet to read them, give them new names",
     "gone": "they were deleted or empty when their batch ran",
-    "unlisted": "all_files was turned off before their batch was complete; give them new names",
 }
-_FOUND_ONCE = ("gone", "replaced", "unlisted")
+_FOUND_ONCE = ("gone", "replaced")
 """Reasons that only one check finds."""
-_NEEDS_ALL_FILES = re.compile(r"/_(?!metadata|common_metadata)[^/]*$")
-"""The paths that enter Spark's log only under `all_files`."""
+_GETS_MARK = re.compile(r"/_(?!(common_)?metadata/)[^/=]*(/|$)")
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -116,15 +122,17 @@ class SkippedFiles:
         files: SourceFiles,
         checkpoint: SourceState | None = None,
         opened: OpenedFiles | None = None,
-        *,
-        selects: Callable[[str], bool] = lambda _: True,
     ) -> None:
         """Create it before the stream of `checkpoint` starts. It does nothing for sources other than files.
 
-        `selects` is false for the paths that the reader leaves out on purpose.
+        `opened` is for a stream whose files Sardonyx's tasks read. Its changed files become dead letters, not warnings.
         """
         self._spark, self._checkpoint, self._opened = spark, checkpoint, opened
-        self._files, self._selects = files, selects
+        self._files = files
+        self.refusal: str | None = None
+        """Why the stream must not run, as the first check has found."""
+        self._unmarked: list[str] = []
+        """The files that the stream took without the mark that `AllFiles.java` gives them. They would seem new."""
         self._path = (files.path or files.option("path")) if source_format.lower() in FILE_SOURCES else None
         self._reports_empty = source_format.lower() == "binaryfile"
         self._checked_offset = -1 if checkpoint is None or self._path is None else checkpoint.logs.file_offset()
@@ -150,19 +158,29 @@ class SkippedFiles:
         if self._path is None:
             return
         started = time.monotonic()
+        is_first = not self._has_looked
         try:
             skipped = set(self._skipped(self._path))
+            refused = self._refuse_changed(skipped & self._suspected if is_patient and not is_first else skipped)
         except (OSError, ValueError, Py4JError, PySparkException) as error:
             reason = " ".join(str(error).splitlines()[:2])
             _LOG.warning("cannot check which files of the source Spark skips: %s", reason)
         else:
-            self._report(
-                {each for each in skipped if not is_patient or each in self._suspected or each[0] in _FOUND_ONCE}
-            )
+            certain = {each for each in skipped if not is_patient or each in self._suspected or each[0] in _FOUND_ONCE}
+            self._report(certain - refused)
             self._suspected = skipped
             self._told &= {(reason, file.path) for reason, file in skipped}
         self._duration_s = time.monotonic() - started
         self._due = time.monotonic() + max(CHECK_INTERVAL_S, _PAUSE_FACTOR * self._duration_s)
+
+    def _refuse_changed(self, skipped: set[tuple[str, Listed]]) -> set[tuple[str, Listed]]:
+        """Let the stream list the changed files again, to make their dead letters. Returns their entries."""
+        if self._checkpoint is None or self._opened is None or not (query_id := self._checkpoint.logs.query_id()):
+            return set()
+        changed = {file for reason, file in skipped if reason == "changed"}
+        key = f"{query_id} {self._files.option('sardonyx.patterns')} {self._files.option('sardonyx.glob') or '*'}"
+        announce_to_stream(self._spark, key, map(_replacement_path, changed), self._unmarked, self.refusal)
+        return {("changed", file) for file in changed}
 
     def _report(self, skipped: set[tuple[str, Listed]]) -> None:
         root, by_reason = without_authority(self._files.root or ""), defaultdict(list)
@@ -180,14 +198,38 @@ class SkippedFiles:
         entries = list(listing(self._spark, path, self._files.options))
         if not entries and not self._has_looked and is_glob(pattern := self._files.option("sardonyx.patterns") or path):
             _LOG.warning("the source %s is a glob pattern that matches no file yet", without_authority(pattern))
+        is_first = not self._has_looked
         self._has_looked = True
         unlisted, files = self._classify(entries)
         yield from unlisted
         if self._checkpoint is not None:
             present = {entry.path for entry in entries}
             for reason, file in self._skipped_by_stream(self._checkpoint, path, offset, files, present):
-                if self._selects(file.path) and (reason != "old" or self._is_wanted(file.path)):
+                if reason != "old" or self._is_wanted(file.path):
                     yield reason, file
+            if is_first and (root := self._files.option("sardonyx.roots")) is not None:
+                self._prevent_rereading(self._checkpoint, without_authority(root).rstrip("/"), files, present)
+
+    def _prevent_rereading(
+        self, checkpoint: SourceState, root: str, unread: dict[str, Listed], present: set[str]
+    ) -> None:
+        """Look for the files that the stream has read, and that a name with `_` would make it read again.
+
+        Spark's own listing enters such a folder if a pattern matches it. Users also put finished files aside there.
+        """
+        marked = {path for path in present if _GETS_MARK.search(path, len(root))}
+        aside = {_identity(path, unread[path].modified_ms): path for path in marked if path in unread}
+        for logged in checkpoint.logs.files() if marked else ():
+            # Spark logs a file such as `_metadata.xml`, but does not read it without a mark.
+            was_read = not _GETS_MARK.match(logged.path, logged.path.rfind("/"))
+            if logged.path in marked and was_read and not logged.has_mark:
+                self._unmarked.append(logged.path)
+            path = aside.get(_identity(logged.path, logged.modified_ms))
+            if path and logged.path not in present and self._is_wanted(path):
+                self.refusal = (
+                    f"the stream has read {logged.path}, and would read it again as {path}. Move finished files out "
+                    "of the source, or into a folder whose name starts with '.'"
+                )
 
     def _classify(self, entries: list[Listed]) -> tuple[list[tuple[str, Listed]], dict[str, Listed]]:
         """The wanted entries that Spark does not read, with the reasons, and by path the files that it can read."""
@@ -205,7 +247,7 @@ class SkippedFiles:
                 files[entry.path] = entry
             elif reason is not None:
                 final = entry.path.removesuffix("._COPYING_")
-                if entry.kind == "hidden_folder" or (self._is_wanted(final) and self._selects(final)):
+                if entry.kind == "hidden_folder" or self._is_wanted(final):
                     unlisted.append((reason, entry))
         return unlisted, files
 
@@ -251,8 +293,6 @@ class SkippedFiles:
             is_new, was_opened = logged.offset > self._checked_offset, logged.path in self._unmatched
             if self._opened is not None and is_new and not was_opened and logged.path not in present:
                 yield "gone", Listed("file", 0, 0, 0, logged.path)
-            elif is_new and file is None and logged.path in present and _NEEDS_ALL_FILES.search(logged.path):
-                yield "unlisted", Listed("file", 0, 0, 0, logged.path)
             self._unmatched.pop(logged.path, None)
             read_ms = opened_ms or stored.get(logged.path, logged.modified_ms)
             if file is not None and read_ms != logged.modified_ms:
@@ -270,3 +310,14 @@ class SkippedFiles:
         if (age := self._files.option("maxFileAge") or "7d") != ANY_FILE_AGE["maxFileAge"]:
             oldest_ms = newest_ms - duration_ms(self._spark, age)
             yield from (("old", file) for file in files.values() if file.modified_ms < oldest_ms)
+
+
+def _replacement_path(file: Listed) -> str:
+    """The path with the prefix `hadoop_listing.REPLACEMENT` before its name."""
+    folder, name = posixpath.split(file.path)
+    return posixpath.join(folder, f"_{MARK}=replaced={file.modified_ms}={name}")
+
+
+def _identity(path: str, modified_ms: int) -> tuple[str, int]:
+    """The name without leading underscores, and the time in seconds. Moving a file keeps both."""
+    return posixpath.basename(path).lstrip("_"), modified_ms // 1000

@@ -13,7 +13,6 @@ from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import Py4JError, is_connect, require_classic
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
 from sardonyx.spark.sources.skipped.checks import SkippedFiles, SourceState
-from sardonyx.system.locations import redacted
 
 __all__ = ["OwnReaders", "skipped_files"]
 
@@ -70,19 +69,13 @@ class OwnReaders:
         is_own = self._checkpoint.logs.query_id() == execution.query_id()
         with_log = _sources(stream.reading for stream in streams if is_own and stream.position == 0)
         for kind, files in _sources(stream.reading for stream in (streams[:-1] if has_ticks else streams)):
-            if files.option("maxFileAge") is None:
-                _LOG.warning(
-                    "Spark skips the files of %s that are seven days older than its newest one, such as backfilled "
-                    'files: give the reader the option maxFileAge="36500d", or "7d" to confirm the limit',
-                    redacted(str(files.path)),
-                )
             yield SkippedFiles(spark, kind, files, self._checkpoint if (kind, files) in with_log else None)
 
 
 def _sources(readings: Iterable[FileReading]) -> list[tuple[str, SourceFiles]]:
     """The format and the files of each different source."""
     found: list[tuple[str, SourceFiles]] = []
-    for kind, options, pattern, roots in readings:
+    for kind, options, pattern, roots, _ in readings:
         paths = map(escaped, roots) if pattern is None else [pattern]
         sources = ((kind, SourceFiles(path, None, options, is_local=False)) for path in paths)
         found += [each for each in sources if kind.lower() in FILE_SOURCES and each not in found]

@@ -28,7 +28,6 @@ from sardonyx.spark.jvm.queries import Execution, listen_to_queries
 from sardonyx.spark.jvm.sessions import is_stopped
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.sources.hadoop_listing import SourceFiles
-from sardonyx.spark.sources.locations import Location
 from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.sources.reader import OnOpen
 from sardonyx.spark.sources.skipped import checks
@@ -42,8 +41,8 @@ _LOCK = threading.Lock()
 _LOG = logging.getLogger("sardonyx")
 
 
-def watch_skipped_files(files: DataFrame, location: Location) -> OnOpen | None:
-    """Log the files that any query skips in the file stream of a location. Thread-safe.
+def watch_skipped_files(files: DataFrame) -> OnOpen | None:
+    """Log the files that any query skips in a stream of files, and refuse replaced files. Thread-safe.
 
     Returns the `SplitReader.on_open` for the stream's tasks, or None, with a warning, if this Spark hides its queries.
     """
@@ -52,19 +51,8 @@ def watch_skipped_files(files: DataFrame, location: Location) -> OnOpen | None:
         (reading,) = file_readings(files)
         if spark not in _WATCHERS:
             _WATCHERS[spark] = _Watcher(spark)
-        on_open = _WATCHERS[spark].add(reading, location)
+        on_open = _WATCHERS[spark].add(reading)
     return on_open  # noqa: RET504  None after a failure
-
-
-@dataclass(slots=True)
-class _Source:
-    """A file stream. Patterns that differ only after `**` share it, and so may several queries."""
-
-    number: int
-    locations: frozenset[Location] = frozenset()
-
-    def selects(self, path: str) -> bool:
-        return any(location.selects_path(path) for location in self.locations)
 
 
 @dataclass(slots=True)
@@ -77,7 +65,7 @@ class _Run:
     is_available_now: bool
     checkers: list[checks.SkippedFiles] = field(default_factory=list)
     opened: list[tuple[int, checks.OpenedFiles]] = field(default_factory=list)
-    """With the number of their `_Source`."""
+    """With the number of their source."""
     ended: threading.Event = field(default_factory=threading.Event)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -107,16 +95,15 @@ class _Watcher:
 
     def __init__(self, spark: SparkSession) -> None:
         self._spark = spark
-        self._sources: dict[object, _Source] = {}
+        self._sources: dict[object, int] = {}
+        """The number of each stream of files, which several queries may share."""
         self._runs: dict[str, _Run] = {}
         self._opened = collector(spark.sparkContext, self)
         listen_to_queries(spark, self._start, self._end)
         atexit.register(self._end_all)
 
-    def add(self, reading: FileReading, location: Location) -> OnOpen:
-        source = self._sources.setdefault(_key(reading), _Source(len(self._sources)))
-        source.locations |= {location}
-        return partial(_note_opened, self._opened, source.number)
+    def add(self, reading: FileReading) -> OnOpen:
+        return partial(_note_opened, self._opened, self._sources.setdefault(_key(reading), len(self._sources)))
 
     def extend(self, reports: Iterable[tuple[str | None, int, str, tuple[int, int] | None]]) -> None:
         """Pass the reports of tasks to their query. A job in a thread of the user's may not know its query."""
@@ -146,10 +133,10 @@ class _Watcher:
                 source, opened = self._sources[_key(reading)], checks.OpenedFiles()
                 files = SourceFiles(reading.pattern, None, reading.options, is_local=False)
                 state = checks.SourceState(folder / f"sardonyx-source-{name}", SparkLogs(folder, position, name))
-                checker = checks.SkippedFiles(self._spark, reading.format, files, state, opened, selects=source.selects)
+                checker = checks.SkippedFiles(self._spark, reading.format, files, state, opened)
                 checker.check()
                 run.checkers.append(checker)
-                run.opened.append((source.number, opened))
+                run.opened.append((source, opened))
             self._runs[execution.run_id()] = run
             threading.Thread(target=run.follow, name="sardonyx-skipped-files", daemon=True).start()
 
