@@ -13,6 +13,7 @@ from sardonyx.relational import install, population, update
 from sardonyx.store import Store
 from tests.relational.waiting import SOON, make, told
 from tests.support.databases import sql
+from tests.support.servers.replication import replicated
 from tests.support.stored_documents import insert, letters, notified
 
 INSERT = "INSERT INTO document (document_id, payload) VALUES ('open', '<a><b/></a>')"
@@ -134,3 +135,24 @@ def test_a_cursor_does_not_pass_a_late_commit(
     assert (page(1), page(3)) == ([(3, "after a gap")], [])
     application.commit()
     assert page(3) == [(4, "open"), (5, "fast")]
+
+
+def test_a_cursor_on_a_replica_does_not_pass_a_late_commit(
+    postgresql_servers: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sardonyx.store.log_pages._WAIT_SECONDS", 0)
+    with replicated(postgresql_servers) as pair, Store(pair.url) as store:
+        store.register_many([("all", "/a")])
+        install(store)
+        with store.writing() as fast, store.writing() as slow:
+            fast.exec_driver_sql("SELECT pg_current_xact_id()")  # so no snapshot lists the slow transaction
+            slow.exec_driver_sql(INSERT)
+            fast.exec_driver_sql(INSERT.replace("open", "fast"))
+            fast.commit()
+            pair.catch_up()
+            with Store(pair.url_of(pair.replica)) as replica:
+                assert replica.notifications() == []
+                slow.rollback()
+                insert(store, [Document("later", "<a/>")])
+                pair.catch_up()
+                assert [each.document_id for _, each in replica.notifications()] == ["fast", "later"]

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 
 import numpy as np
+import psycopg
 import pyarrow as pa
 import pyarrow.compute as pc
 import sqlalchemy as sa
@@ -264,11 +265,12 @@ def updating(store: Store) -> Iterator[Callable[[sa.Connection], None]]:
         try:
             with borrowed.transaction(writes=True, patience=_CHANGE_PATIENCE):
                 added += MatchingTables(store, borrowed).apply(patience=_CHANGE_PATIENCE)[1]
-        except Busy:
+        except (Busy, psycopg.errors.InsufficientPrivilege) as error:
+            cause = "an open transaction blocks it" if isinstance(error, Busy) else str(error).partition("\n")[0]
             _log.warning(
-                "an open transaction keeps this change of subscriptions from in-database matching. Inserted documents "
-                "wait for the changed subscriptions until you call sardonyx.relational.update"
-            )
+                "in-database matching lacks this change of subscriptions: %s. Inserted documents wait for the changed "
+                "subscriptions until you call sardonyx.relational.update", cause,
+            )  # fmt: skip
 
     yield before_commit
     if added >= _MANY:

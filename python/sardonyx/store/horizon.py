@@ -10,7 +10,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.store.db.catalog import Execute
 from sardonyx.store.db.namespace import Namespace, literal
 
-__all__ = ["Horizon", "check_sequence", "sequence_sql"]
+__all__ = ["Horizon", "ReplicaHorizon", "check_sequence", "sequence_sql"]
 
 _COUNTED = 10_000
 """Up to so many new rows are counted to rule out a gap, which spares the server a look at all its locks."""
@@ -115,3 +115,36 @@ class Horizon:
 
     def _writers(self, execute: Execute) -> dict[str, int | None]:
         return {row[0]: row[1] for row in execute(self._select_writers)}
+
+
+class ReplicaHorizon:
+    """The same on a replica, which cannot see who inserts notifications, and so waits for every writer. Thread-safe."""
+
+    def __init__(self, namespace: Namespace) -> None:
+        self._table = namespace.qualified("notification")
+        self._advancing = threading.Lock()
+        self._end = 0
+        self._candidate: tuple[int, int] | None = None
+        """A last number, and the first transaction id that had not been assigned when that number was seen."""
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether committed notifications may be held back by an open transaction."""
+        return self._candidate is not None
+
+    def advance(self, execute: Execute) -> int:
+        """As `Horizon.advance`."""
+        with self._advancing:
+            # Unlike a snapshot's xmax, `age` also counts the open transactions that began last.
+            ((last, oldest_open, ids_since),) = execute(
+                f"SELECT (SELECT coalesce(max(number), 0) FROM {self._table}), oldest::text::bigint, age(oldest::xid) "
+                "FROM pg_snapshot_xmin(pg_current_snapshot()) AS oldest"
+            )
+            newest = (last, oldest_open + ids_since)
+            for number, next_id in (self._candidate or newest, newest):
+                if oldest_open < next_id:
+                    self._candidate = (number, next_id)
+                    break
+                self._end = max(self._end, number)
+                self._candidate = None
+            return self._end

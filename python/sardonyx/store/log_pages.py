@@ -9,11 +9,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sardonyx.errors import SettingsError
 from sardonyx.store import tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
-from sardonyx.store.horizon import Horizon, check_sequence
+from sardonyx.store.horizon import Horizon, ReplicaHorizon, check_sequence
 
 __all__ = ["LogPages"]
 
@@ -27,7 +26,8 @@ class LogPages:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        self._horizon = Horizon(database.namespace)
+        self._on_primary = Horizon(database.namespace)
+        self._on_replica = ReplicaHorizon(database.namespace)
 
     @contextmanager
     def read(self, select: sa.Select[Any], after: int, limit: int) -> Iterator[tuple[sa.Connection, Sequence[Any]]]:
@@ -46,24 +46,13 @@ class LogPages:
 
     def _end(self, needed: int | None) -> int:
         """The number up to which the log is complete. It waits briefly for the log to be complete up to `needed`."""
-        namespace = self._database.namespace
         deadline = time.monotonic() + _WAIT_SECONDS
         with engines.autocommit(self._database.engine) as execute:
-            ((is_replica, settled),) = execute(
-                "SELECT pg_is_in_recovery(), coalesce(greatest(counted_up_to, deleted_up_to), 0) "
-                f"FROM {namespace.qualified('store')}"
-            )
-            if is_replica:
-                if needed is not None and needed > settled + 1:
-                    raise SettingsError(
-                        f"notification {needed - 1} may still be committed, and this server is a replica, which "
-                        "cannot see open transactions: read the notifications on the primary"
-                    )
-                return int(settled)
-            check_sequence(namespace, execute)
+            check_sequence(self._database.namespace, execute)
+            horizon = self._on_replica if execute("SELECT pg_is_in_recovery()")[0][0] else self._on_primary
             while True:
-                end = self._horizon.advance(execute)
-                if needed is None or end + 1 >= needed or not self._horizon.is_waiting or time.monotonic() > deadline:
+                end = horizon.advance(execute)
+                if needed is None or end + 1 >= needed or not horizon.is_waiting or time.monotonic() > deadline:
                     return end
                 time.sleep(_POLL_SECONDS)
 

@@ -322,7 +322,7 @@ class Store(Database):
         """Up to `limit` notifications after the cursor `after`, each with its number, in ascending order.
 
         On PostgreSQL, the list ends before a number that an open transaction may still commit, so a cursor skips
-        nothing. A replica cannot see open transactions, and raises `SettingsError` at such a number.
+        nothing.
         """
         columns = tables.notification.c
         fields = (
