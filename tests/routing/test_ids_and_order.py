@@ -65,16 +65,17 @@ def test_one_id_in_two_streams_gives_two_notification_ids():
 def test_stated_ids_and_retries():
     stated = [order(0, b"customer", document_id="given"), order(1, b"exported", sardonyx_service="1:2")]
     assert [name for name, _ in ids(stated)] == ["given", "exported"]
-    first, retry, other_key, other_value = ids(
+    first, retry, *others = ids(
         [
             order(0, idempotency_key="7"),
             order(5, partition=1, idempotency_key="7"),
             order(1, idempotency_key="8"),
             order(2, value=b"<order n='2'/>", idempotency_key="7"),
+            order(3, key=b"another till", idempotency_key="7"),
         ]
     )
     assert first == retry
-    assert distinct([first, other_key, other_value]) == 3
+    assert distinct([first, *others]) == 4
 
 
 @pytest.fixture

@@ -86,8 +86,8 @@ def arrivals(
     `sardonyx-service:MARK`. Only the site where a record is published decodes and repairs its value. `limits` and
     `key_is_id` are that site's settings, and a `repairer` with these limits counts the repairs.
 
-    A record without an id is named by its header `idempotency-key` and its value, or else by its position. The position
-    includes `topic_id`, Kafka's id of the topic `documents`, since a re-created topic repeats the offsets.
+    A record without an id is named by its header `idempotency-key` and its content, or else by its position. The
+    position includes `topic_id`, Kafka's id of the topic `documents`, since a re-created topic repeats the offsets.
 
     A document of the `dated_streams` has no timestamp unless its publisher gave one, so that joins read it from the
     document. Routing names no such streams: the record's time travels on, for the sites that declare no timestamp.
@@ -110,7 +110,9 @@ def arrivals(
         of_source = sources.get(said["source"], {}).get("stream") if "source" in said and neighbour is None else None
         reader = _reader(key_is_id or neighbour is not None, dated, of_source)
         message, arrived_at, ignored = read_record(reader, record, prefix, said)
-        name = message.document_id or _name_of_retries(site, message.idempotency_key, record.value) or message.name
+        name = message.document_id or message.name
+        if not message.document_id and message.idempotency_key is not None:
+            name = _name_of_retries(site, message.idempotency_key, said.get("source", ""), record)
         if message.fault is not None:
             refused.append(refusal(replace(message.fault, document_id=name)))
             continue
@@ -143,13 +145,15 @@ def arrivals(
     return accepted, refused
 
 
-def _name_of_retries(site: str, idempotency_key: str | None, value: bytes | None) -> str | None:
-    """The id of all records with this key and value. A site keeps no documents, so it can only name retries alike."""
-    if idempotency_key is None:
-        return None
-    key = idempotency_key.encode()
-    digest = hashlib.blake2b(b"%d %b" % (len(key), key), digest_size=16)
-    digest.update(value or b"")
+def _name_of_retries(site: str, idempotency_key: str, source: str, record: Received) -> str:
+    """The id of all retries of a record. A site keeps no documents, so it can only name them alike.
+
+    Publishers may choose the same idempotency keys, so the source, the key and the value count too.
+    """
+    digest = hashlib.blake2b(digest_size=16)
+    for part in (idempotency_key.encode(), source.encode(), record.key or b"", record.value or b""):
+        digest.update(b"%d " % len(part))
+        digest.update(part)
     return f"{site}-{digest.hexdigest()}"
 
 

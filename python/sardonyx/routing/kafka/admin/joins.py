@@ -44,7 +44,7 @@ def check_joins(settings: SiteSettings) -> Iterator[str]:
 
 
 def _runs_on_workers(settings: SiteSettings) -> bool:
-    """Whether workers run the site, or ran it last."""
-    if (heartbeat := last_heartbeat(settings)) is not None:
+    """Whether workers run the site, or ran it last. A heartbeat without watermarks does not say."""
+    if (heartbeat := last_heartbeat(settings)) is not None and heartbeat.watermarks:
         return not heartbeat.on_spark
     return bool(clients.group_members(settings.cluster(), settings.group))
