@@ -17,6 +17,7 @@ from tests.console.week import simulated
 from tests.service.conftest import stop_jobs
 from tests.service.documents.conftest import exported, names, pages
 from tests.service.tenants.conftest import on_both, site
+from tests.support.expired import expire
 from tests.support.invoices import dated_invoice
 
 __all__ = ["site"]
@@ -184,8 +185,7 @@ def test_a_reply_that_cannot_be_found_leaves_the_state_unknown(site, cause):
     publish(user, "o1", 0)
     publish(user, "s1", 1)
     if cause == "deleted":
-        with site.service.store.writing() as connection:
-            connection.execute(sa.delete(tables.document).filter_by(document_id="s1"))
+        expire(site.service.store, "depot", "s1")
     assert states(user) == {"o1": "unknown"}
 
 

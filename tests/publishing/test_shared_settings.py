@@ -28,7 +28,7 @@ COPIED = {
     "lookups.x.": "query timeout_seconds tenants",
     "quotas.": """subscriptions endpoints feeds feed_interval_seconds joins keys event_streams requests_per_second
         cpu_seconds_per_minute cost_limit delay_seconds once_per_seconds join_window_seconds join_state_bytes
-        subscription_bytes notification_bytes_per_day buffered_bytes""",
+        subscription_bytes notification_bytes_per_day backlog_bytes buffered_bytes""",
     "broker.": "matcher strategy node_limit notification_ids",
     "broker.limits.": """document_bytes depth attributes name_bytes text_bytes nodes entity_amplification
         entity_floor_bytes entity_bytes entity_depth doctype json_documents repair query_bytes query_depth query_parts
@@ -87,7 +87,7 @@ def test_every_setting_is_classified() -> None:
 def test_values_are_the_services_and_threads_are_local(tmp_path: Path) -> None:
     joins = {"lateness": "7 us", "ahead_by_stream": {"é": "100000000 d"}, "timestamps": {"é": "/a/@t"}}
     fields = {
-        "streams": {"é": {"profile": "cap", "events": True, "keep_days": float("inf")}, "b": {"keep_days": None}},
+        "streams": {"é": {"profile": "cap", "events": True, "keep_days": float("inf")}, "b": {"keep_days": 30}},
         "lookups": {"credit": {"query": "SELECT 1, 2", "tenants": ["acme"]}},
     }
     shared = stored(**fields, broker={"joins": joins, "threads": 9})

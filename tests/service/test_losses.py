@@ -24,8 +24,8 @@ PAID = "shop//order->o[k->a] FOLLOWED BY{a = b, 1 h} shop//pay->p[k->b] PUBLISH 
 
 
 @pytest.mark.parametrize("has_archive", [False, True])
-def test_notifications_of_derived_streams_last_30_days(opened, has_archive, monkeypatch, caplog):
-    """Whether an older notification is kept for ever, or no other one is left."""
+def test_notifications_of_derived_streams_follow_their_origin(opened, has_archive, monkeypatch):
+    """Whether an older notification is kept for ever, or no other one is left. Undelivered ones keep their payloads."""
     monkeypatch.setattr(batches, "_AT_A_TIME", 2)
     clock = SimulatedClock()
 
@@ -41,11 +41,19 @@ def test_notifications_of_derived_streams_last_30_days(opened, has_archive, monk
                 await service.publish(Document("a", "<a/>", "archive"))
             for name in (f"{kind} {key}" for key in range(5) for kind in ("order", "pay")):
                 await service.publish(Document(name, "<{0}><k>{1}</k></{0}>".format(*name.split()), "shop"))
-            for days, left in ((29, 5), (2, 0)):
+            service.register(Subscription("polled", "/*", stream="paid"))
+            await service.publish(Document("pay again", "<pay><k>0</k></pay>", "shop"))
+            for days, polled in ((6, 1), (2, 0)):
                 clock.move(timedelta(days=days))
                 await service.tidy()
-                assert sum(each.document is None for each in service.notifications(subscription_id="reader")) == left
-                assert any(line.startswith("e: Retention has deleted") for line in caplog.messages) == (not left)
+                assert len(service.notifications(subscription_id="polled")) == polled
+                assert [each.stream for each in service.notifications(subscription_id="reader")] == ["paid"] * 6
+            service.unregister("reader")
+            await endpoints.remove(service, "e")
+            await service.tidy()
+            assert service.documents(stream="shop") == []
+            # The stream of a removed subscription is unknown, so its notifications stay as long as any stream's.
+            assert len(service.notifications(subscription_id="reader")) == 6
             assert sum(each.stream == "archive" for each in service.notifications()) == has_archive
 
     asyncio.run(go())

@@ -113,7 +113,7 @@ def test_an_acknowledged_change_applies_to_the_next_insert(database: str, tmp_pa
 
 
 def test_upkeep(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Matches are counted in parts, silence is found, and old documents go, with a gap for whoever lacks them."""
+    """Matches are counted in parts, silence is found, and old documents go once they are delivered."""
     monkeypatch.setattr("sardonyx.store.service.maintenance.counting._WRITTEN_AT_A_TIME", 1)
     with Store(database) as store:
         with store.writing() as writing:
@@ -129,9 +129,10 @@ def test_upkeep(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
         with store.reading() as reading:
             assert reading.scalars(sa.select(tables.subscription.c.match_count)).all() == [5, 5]
         assert {each.subscription_id for each in counting.silent(store, later, learnt=True)} == {"a", "b"}
-        gaps: dict[str, int] = {}
-        retention.delete_old(store, {"s": 1}, later, gaps)
-        assert gaps == {"e": last}
+        retention.delete_old(store, {"s": 1}, later, {})
+        assert store.notifications()[-1][0] == last
+        sql(database, f"UPDATE endpoint SET cursor = {last}")
+        retention.delete_old(store, {"s": 1}, later, {})
         assert {each.document_id for _, each in store.notifications()} == {"notice"}
 
 

@@ -9,12 +9,22 @@ from aiohttp import web
 
 from sardonyx import Document, Subscription
 from sardonyx.service import Service
-from sardonyx.service.accounts import endpoints
+from sardonyx.service.accounts import endpoints, tenants
+from sardonyx.service.accounts.account import Account
 from sardonyx.store import Delivery
+from sardonyx.store.scope import Tenant
 from tests.service.receiver import Receiver
 
 
-async def subscribed(service: Service, name: str, receiver: Receiver, query: str = "/a") -> None:
+async def without_backlog(service: Service) -> Account:
+    """A tenant that reads the stream `s`, and loses all its undelivered notifications in each run of retention."""
+    await tenants.put(service, Tenant("acme", ("s",), quotas={"backlog_bytes": 1}))
+    account = service.account("acme")
+    assert account is not None
+    return account
+
+
+async def subscribed(service: Account, name: str, receiver: Receiver, query: str = "/a") -> None:
     """An endpoint with a subscription of the same name."""
     await endpoints.put(service, name, receiver.url)
     await asyncio.to_thread(service.register, Subscription(name, query), Delivery(endpoint=name))

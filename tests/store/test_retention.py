@@ -10,7 +10,10 @@ import pytest
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.service.maintenance import batches, cascade, retention, rounds
+from sardonyx.store.details import Details
+from sardonyx.store.joins.join_windows import JoinWindow
+from sardonyx.store.service.maintenance import batches, cascade, held_documents, retention, rounds
+from sardonyx.store.service.maintenance.owed import Owed
 from tests.support.databases import sql
 from tests.support.kafka_admin import until
 from tests.support.servers import pgbouncer
@@ -63,8 +66,13 @@ def values(store, column=tables.document.c.number):
         return connection.scalars(sa.select(column).order_by(column)).all()
 
 
-def delete(store, gaps=None, **options):
-    return retention.delete_old(store, {"a": 1, "b": 1, "ages": 10**7}, NOW, {} if gaps is None else gaps, **options)
+def change(store, table, row, **values):
+    with store.writing() as connection:
+        connection.execute(sa.update(table).filter_by(**row).values(values))
+
+
+def delete(store, gaps=None, now=NOW, **options):
+    return retention.delete_old(store, {"a": 1, "b": 1, "ages": 10**7}, now, {} if gaps is None else gaps, **options)
 
 
 def test_each_stream_has_a_turn_before_the_time_is_up(store):
@@ -85,7 +93,7 @@ def test_needed_documents_stay_and_hold_up_no_others(store):
     for number, table in enumerate((tables.waiting_document, tables.notification_batch, tables.held_notification), 1):
         add(store, table, {"document": number})
     add(store, tables.pipeline_document, {"document": 4, "source_id": "unjoined"}, {"document": 6, "source_id": None})
-    add(store, tables.endpoint, {"endpoint_id": "b", "cursor": 0, "time_zone": "UTC"})  # it waits for a digest
+    add(store, tables.endpoint, {"endpoint_id": "b", "cursor": 0})
     with store.writing() as connection:
         for number, time in ((7, NOW), (9, NOW + timedelta(days=400))):
             connection.execute(sa.update(tables.document).filter_by(number=number).values(received_at=time))
@@ -100,6 +108,96 @@ def test_spared_documents_stay(store, monkeypatch, batch_bytes):
     add_documents(store, "aaaaa")
     assert delete(store, spared=lambda: {1, 2, 4}) == []
     assert values(store) == values(store, tables.notification.c.document) == [1, 2, 4]
+
+
+def test_nothing_is_owed_to_a_recipient_who_has_not_agreed(store):
+    add_documents(store, "aaaaa")
+    for number, confirmation in enumerate((None, "confirmed", "unsent", "pending", "unsubscribed"), 1):
+        add(store, tables.endpoint, {"endpoint_id": str(number), "cursor": 0, "confirmation": confirmation})
+        change(store, tables.notification, {"number": number}, endpoint=str(number))
+    delete(store)
+    assert values(store) == [1, 2]
+    assert values(store, tables.endpoint.c.gap_up_to) == [None] * 5
+
+
+def test_a_stalled_backlog_is_read_again_only_where_it_has_changed(store, monkeypatch):
+    def read_in_a_run(**options):
+        read.clear()
+        delete(store, owed=owed, **options)
+        return sorted(read)
+
+    def counting(*arguments):
+        read.extend(found := witnesses(*arguments))
+        return found
+
+    read = []
+    owed = Owed()
+    witnesses = held_documents.witnesses
+    monkeypatch.setattr(held_documents, "witnesses", counting)
+    add_documents(store, "aaaaaaaa")
+    add(store, tables.endpoint, {"endpoint_id": "a", "cursor": 0})
+    change(store, tables.notification, {"number": 8}, endpoint=None)
+    add(store, tables.waiting_document, {"document": 8})
+    assert read_in_a_run() == values(store) == [1, 2, 3, 4, 5, 6, 7, 8]
+    with store.writing() as connection:
+        connection.execute(sa.delete(tables.waiting_document))
+    assert (read_in_a_run(), read_in_a_run(), values(store)) == ([7, 8], [], [1, 2, 3, 4, 5, 6, 7])
+    change(store, tables.endpoint, {}, cursor=3)
+    assert (read_in_a_run(), read_in_a_run(), values(store)) == ([1, 2, 3, 4], [], [4, 5, 6, 7])
+    assert owed.holders == {"a": {"a": 7}}
+    change(store, tables.notification, {"number": 6}, endpoint=None)
+    assert (read_in_a_run(now=NOW + timedelta(days=1)), values(store)) == ([4, 5, 6, 7], [4, 5, 7])
+
+
+def test_alarms_and_dead_letters_follow_their_stream(store):
+    """The join reads `a` and `b`, and its window holds `b`. The stream `c` has no limit."""
+    add(store, tables.document, {"number": 1, "stream": "c", "received_at": OLD})
+    add(store, tables.endpoint, {"endpoint_id": "paused", "cursor": 0})
+    joins = [
+        JoinWindow("short", frozenset("a"), published="derived"),
+        JoinWindow("long", frozenset("b"), needed_since=OLD),
+        JoinWindow("both", frozenset("ac")),
+    ]
+    cases = [("a", "gone"), ("derived", "gone"), (None, "short"), ("b", "long"), ("c", "both"), (None, "both")]
+    for number, (stream, name) in enumerate([*cases, (None, "gone"), ("a", "short"), ("a", "short")], 1):
+        row = {"number": number, "subscription_id": name}
+        made_at = NOW - timedelta(hours=23) if number == 8 else OLD
+        add(store, tables.dead_letter, row | {"stream": stream, "refused_at": made_at})
+        alarm = {"details": Details("absence", stream=stream).json(), "endpoint": "paused" if number == 9 else None}
+        add(store, tables.notification, row | alarm | {"notified_at": made_at})
+    add(store, tables.dead_letter, {"number": 10, "document": 1, "subscription_id": "short", "refused_at": OLD})
+    owed = Owed()
+    delete(store, joins=joins, owed=owed)
+    assert values(store, tables.notification.c.number) == [4, 5, 6, 7, 8, 9]
+    assert values(store, tables.dead_letter.c.number) == [4, 5, 6, 7, 8, 10]
+    delete(store, joins=joins, owed=owed, now=NOW + timedelta(hours=2))
+    assert values(store, tables.notification.c.number) == [4, 5, 6, 7, 9]
+    assert values(store, tables.dead_letter.c.number) == [4, 5, 6, 7, 10]
+
+
+def test_a_tenant_loses_its_oldest_notifications_beyond_its_quota(store, monkeypatch):
+    """A notification has 205 bytes, and an expired document 1,000 more. The operator has no quota."""
+    monkeypatch.setattr("sardonyx.store.service.maintenance.backlogs._PAGE_ROWS", 2)
+    add_documents(store, "aacaaca")
+    change(store, tables.document, {}, payload=b"x" * 1000)
+    change(store, tables.notification, {}, endpoint="@t:e")
+    change(store, tables.notification, {"number": 2}, endpoint="own", subscription_id="own")
+    add(store, tables.endpoint, {"endpoint_id": "@t:e", "cursor": 0}, {"endpoint_id": "own", "cursor": 0})
+    gaps = {}
+    owed = Owed()
+    delete(store, gaps, owed=owed, backlog_bytes={"@t:": 6 * 205 + 4000})
+    assert (gaps, len(values(store))) == ({}, 7)
+    change(store, tables.endpoint, {"endpoint_id": "@t:e"}, cursor=1)
+    delete(store, gaps, owed=owed, backlog_bytes={"@t:": 5 * 205 + 3000})
+    assert (gaps, values(store)) == ({}, [2, 3, 4, 5, 6, 7])
+    delete(store, gaps, owed=owed, backlog_bytes={"@t:": 3 * 205 + 2000})
+    assert (gaps, values(store), values(store, tables.notification.c.number)) == (
+        {"@t:e": 4},
+        [2, 3, 5, 6, 7],
+        [2, 5, 6, 7],
+    )
+    with store.reading() as connection:
+        assert connection.execute(sa.select(tables.endpoint).filter_by(gap_up_to=4)).one().endpoint_id == "@t:e"
 
 
 def test_no_row_outlives_its_document(store):
@@ -129,18 +227,14 @@ def wait_for_a_lock(url):
 
 
 @ON_POSTGRESQL
-def test_connections_overtake_each_other_and_keep_the_highest_gap(store, store_database):
+def test_connections_overtake_each_other_and_keep_the_highest_number(store, store_database):
     add_documents(store, "ab" * 8)
-    add(store, tables.endpoint, {"endpoint_id": "a", "cursor": 0}, {"endpoint_id": "b", "cursor": 16})
-    gaps = {}
     with ThreadPoolExecutor() as threads, psycopg.connect(store_database) as other:
         other.execute("INSERT INTO sardonyx_withheld VALUES (5)")  # its foreign key locks the document
-        running = threads.submit(delete, store, gaps, connections=4)
+        running = threads.submit(delete, store, connections=4)
         until(lambda: values(store) == [5, 7], "the later steps commit")
         wait_for_a_lock(store_database)
     assert running.result() == values(store) == values(store, tables.withheld.c.document) == []
-    assert gaps == {"a": 15}
-    assert values(store, tables.endpoint.c.gap_up_to) == [15, None]
     assert values(store, tables.store.c.deleted_up_to) == [16]
     assert sql(store_database, "SELECT * FROM sardonyx_deleted") == [("@t:", 16)]
 
@@ -149,31 +243,29 @@ def test_connections_overtake_each_other_and_keep_the_highest_gap(store, store_d
 def test_retention_yields_to_a_registration_that_redirects_notifications(store, store_database):
     add_documents(store, "aa")
     add(store, tables.endpoint, {"endpoint_id": "new", "cursor": 0})
-    gaps = {}
     with ThreadPoolExecutor() as threads, psycopg.connect(store_database) as other:
         other.execute("SET deadlock_timeout = '5min'; SELECT FROM store FOR UPDATE")
-        running = threads.submit(delete, store, gaps)
+        running = threads.submit(delete, store)
         wait_for_a_lock(store_database)
         assert other.execute("UPDATE notification SET endpoint = 'new'").rowcount == 2
-    assert running.result() == values(store) == []
-    assert gaps == {"new": 2}
+    assert running.result() == []
+    assert (values(store), values(store, tables.endpoint.c.gap_up_to)) == ([1, 2], [None])
 
 
 @ON_POSTGRESQL
-def test_a_notification_that_is_moved_meanwhile_leaves_a_gap(store, store_database):
+def test_a_notification_that_is_moved_meanwhile_stays(store, store_database):
     add_documents(store, "a")
     add(store, tables.endpoint, {"endpoint_id": "new", "cursor": 1})
-    gaps = {}
     with ThreadPoolExecutor() as threads, psycopg.connect(store_database) as other:
         other.execute(  # as `redirect` does
             "WITH moved AS (DELETE FROM notification RETURNING *) "
             "INSERT INTO notification (number, endpoint, document, document_id, subscription_id) "
             "SELECT 2, 'new', document, document_id, subscription_id FROM moved"
         )
-        running = threads.submit(delete, store, gaps)
+        running = threads.submit(delete, store)
         wait_for_a_lock(store_database)
-    assert running.result() == values(store) == []
-    assert gaps == {"new": 2}
+    assert running.result() == []
+    assert (values(store), values(store, tables.notification.c.number)) == ([1], [2])
 
 
 @ON_POSTGRESQL

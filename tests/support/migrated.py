@@ -18,6 +18,9 @@ from sardonyx.store.db import schema
 migrate = schema._upgrade
 """The real migrations."""
 BACK_TO_0031 = (
+    "DROP INDEX sardonyx_notification_detached",
+    "DROP INDEX sardonyx_notification_detached_id",
+    "DROP TABLE sardonyx_retention",
     "ALTER TABLE document DROP COLUMN is_stamped",
     "ALTER TABLE document DROP COLUMN time_form",
     "DROP TABLE sardonyx_join_period",

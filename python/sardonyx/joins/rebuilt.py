@@ -19,6 +19,7 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import IndexFormatError
+from sardonyx.joins.outline import outline_of
 from sardonyx.joins.output import JoinOutput
 from sardonyx.subscriptions import tabular
 
@@ -32,6 +33,7 @@ __all__ = [
     "copy_joins",
     "main_part",
     "pack",
+    "reach_us",
     "unpack",
 ]
 
@@ -207,6 +209,14 @@ def copy_joins(index: _core.Index, names: Iterable[str], target: _core.Index, *,
     """Register some joins of an index in another one."""
     if tables := [table for name in names if (table := as_table(index, name)) is not None]:
         target.register(pa.concat_tables(tables).combine_chunks(), stored=True, keep_state=keep_state)
+
+
+def reach_us(index: _core.Index, name: str) -> int:
+    """How far apart the documents of one result of a join can be; `FOREVER_US` for `INF`, and 0 for any other id."""
+    if (extent := index.join_extent(name)) is None or (outline := outline_of(index, name)) is None:
+        return 0
+    spans_us = ((upper_us or 0) - min(lower_us or 0, 0) for lower_us, upper_us in outline.windows_us)
+    return FOREVER_US if extent[1] is None else max(extent[1], sum(spans_us))
 
 
 def add_publishers(index: _core.Index, target: _core.Index, names: Collection[str]) -> set[str]:

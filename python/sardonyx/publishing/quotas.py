@@ -84,6 +84,13 @@ class Quotas(Settings, frozen=True):
         description="Stored notifications with their results, dead letters, and the keys and suppressed repeats of "
         "`once_per`; a burst may use a day's worth. A notification counts as its result and its ids, plus 200 bytes.",
     )
+    backlog_bytes: int = Field(
+        default=4096 * _MIB,
+        ge=1,
+        le=2**50,
+        description="Notifications that its endpoints have not received, with the documents that these keep past "
+        "`keep_days`. Beyond it, the oldest are deleted, and their endpoints get a `gap`.",
+    )
     buffered_bytes: int = Field(
         default=16 * _MIB,
         ge=1,

@@ -14,16 +14,20 @@ from zoneinfo import ZoneInfo
 
 from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.notices.quiet_streams import QuietStreams
+from sardonyx.service.notices.retention import report_holders
 from sardonyx.service.watching import Watch
 from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
 from sardonyx.store.db.failures import DATABASE_ERRORS, failure_of
 from sardonyx.store.db.fence import DisplacedError
+from sardonyx.store.joins.join_windows import JoinWindow, JoinWindows
 from sardonyx.store.joins.late_joins import LateJoins
 from sardonyx.store.service.counters import periods
 from sardonyx.store.service.counters.writing import CounterWriter
 from sardonyx.store.service.maintenance import retention
 from sardonyx.store.service.maintenance.counting import count_matches, mark_reported, silent
+from sardonyx.store.service.maintenance.limits import Limits
+from sardonyx.store.service.maintenance.owed import Owed
 from sardonyx.system.backoff import Backoff
 
 __all__ = ["Maintenance"]
@@ -59,6 +63,8 @@ class Maintenance:
         self._writing_counters = asyncio.Lock()
         self._was_stuck = False
         self._deleting = asyncio.Lock()
+        self._owed = Owed()
+        self._join_windows = JoinWindows(stages.store, stages.settings.broker.joins)
         self._not_before = 0.0
         self._started_at: datetime | None = None
         """The service's start, until retention has run for that time."""
@@ -201,7 +207,7 @@ class Maintenance:
             return
         if (started_at := self._started_at) is not None:
             self._started_at = None
-            # What has expired while the service was down gets the time until the next run to be delivered.
+            # What has expired while the service was down gets the time until the next run to be polled.
             await self._delete_old(started_at, _RUN_SECONDS, is_start=True)
         if self._must_resume:
             await self._delete_old(self._stages.clock.now(), _RUN_SECONDS, is_resumed=True)
@@ -237,7 +243,7 @@ class Maintenance:
                 self._why_behind = f"Streams with a backlog include {', '.join(unfinished[:_LISTED_STREAMS])}. {_SLOW}"
             else:
                 self._behind_since, self._why_behind = None, _SLOW
-                if not is_start:  # that run leaves the undelivered documents
+                if not is_start:  # that run leaves the documents that readers may ask for
                     self._reporter.end("retention-behind", cause="")
 
     async def _run_retention(self, now: datetime, seconds: float, is_start: bool, is_resumed: bool) -> list[str]:
@@ -247,19 +253,31 @@ class Maintenance:
             is_counted = await self._count_before_retention()
             late_joins = await asyncio.to_thread(LateJoins, self._store)
             up_to = await asyncio.to_thread(self._deletable, late_joins)
-            keep_days = self._publishing.population.keep_days
-            return await asyncio.to_thread(
+            keep_days = dict(self._publishing.population.keep_days)  # another thread may add a stream
+            joins = await asyncio.to_thread(self._windows, now) if any(keep_days.values()) else []
+            unfinished = await asyncio.to_thread(
                 retention.delete_old, self._store, keep_days, now, gaps, up_to, spared=late_joins.documents,
                 is_start=is_start, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES, is_resumed=is_resumed,
                 connections=stages.settings.retention_connections, seconds=seconds, stop=stop,
-                keeps_uncounted=is_counted,
+                keeps_uncounted=is_counted, joins=joins, backlog_bytes=self._backlog_bytes(), owed=self._owed,
             )  # fmt: skip
+            if not unfinished:
+                limits = Limits(keep_days, now, joins)
+                await asyncio.to_thread(report_holders, self._store, self._publishing.conditions, limits, self._owed)
+            return unfinished
         finally:
             stop.set()  # after a cancellation, the thread would hold up the end of the process
             for name, last in gaps.copy().items():
                 self._watch.report_loss(name, last)
             for name in list(gaps):
                 await stages.delivery.change(name)
+
+    def _windows(self, now: datetime) -> list[JoinWindow]:
+        return self._join_windows.read(now, self._joins.status.stream_sets())
+
+    def _backlog_bytes(self) -> dict[str, int]:
+        owners = map(self._stages.tenants.get, self._stages.tenants)
+        return {owner.scope.prefix: owner.quotas.backlog_bytes for owner in owners if owner and owner.quotas}
 
     async def _count_before_retention(self) -> bool:
         """Update the counters of the charts. Returns False on a full disk, where only retention makes room."""

@@ -37,8 +37,8 @@ _CRASHED = (
     "sending are sent again, so they may arrive twice"
 )
 _UNDELIVERED = (
-    "Retention has deleted notifications that the endpoint had not received, up to number {}. It loses more until "
-    "it is resumed, repaired or removed, or has caught up. A higher keep_days lets notifications wait longer"
+    "The undelivered notifications of all your endpoints have exceeded the quota backlog_bytes, so those of this "
+    "endpoint up to number {} were deleted. It loses more until it is resumed, repaired or removed, or has caught up"
 )
 _REWOUND = (
     "PostgreSQL has lost the notifications after number {}, as in a failover or a restore, and perhaps documents and "
@@ -85,7 +85,7 @@ class Watch:
                 watched.save(self._store, watched.Watched(self._last_letter, is_running=False, last_document=last))
 
     def report_loss(self, endpoint_id: str, last: int) -> None:
-        """Report that retention has deleted an endpoint's undelivered notifications up to a number."""
+        """Report that an endpoint's undelivered notifications up to a number were deleted for its tenant's quota."""
         self._conditions.about(endpoint_id).event("endpoint-loss", _UNDELIVERED.format(last))
 
     def _unsaved_losses(self) -> None:
@@ -140,7 +140,7 @@ class Watch:
         room = self._stages.publishing.free_bytes()
         room += self._store.reusable_bytes() if room < most else 0
         is_filling = room < most and room < max(least, shutil.disk_usage(folder).total // 10)
-        advice = "Free some space, or lower keep_days and restart"
+        advice = "Free some space, or give the streams a lower keep_days and restart"
         if room < ROOM_BYTES:
             text = f"No document is accepted, and sources wait, while delivery from {folder} goes on. {advice}"
             self._service.begin("disk-full", text, after=timedelta())

@@ -128,7 +128,7 @@ def add(database: Database, feeds: Sequence[AddedFeed], new_streams: Sequence[Ad
 
 
 def keep_without_limit(database: Database, stream: str) -> None:
-    """Store a stream that has no retention, so that naming it in the settings file does not give it the default."""
+    """Store a stream that has no retention, so that a feed that is added later does not give it one."""
     with_clock = sa.update(tables.stream).values(clock=sa.func.coalesce(tables.stream.c.clock, "document"))
     with database.writing() as connection:
         if not connection.execute(with_clock.filter_by(stream=stream)).rowcount:

@@ -24,7 +24,7 @@ from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, make, soon
 from tests.service.deadlines.conftest import SPENT, UNSHIPPED, at, order, payment
 from tests.service.receiver import answers, receiving
-from tests.service.webhooks import publish, subscribed
+from tests.service.webhooks import publish, subscribed, without_backlog
 
 Json = dict[str, Any]
 
@@ -165,13 +165,12 @@ def test_notifications_of_every_kind_fit_the_schema_of_the_webhook(document: Jso
 def test_tests_and_gaps_fit_the_schema_of_the_webhook(document: Json, opened: Open) -> None:
     async def run() -> list[Json]:
         clock = SimulatedClock()
-        async with opened(clock, streams={"s": {"keep_days": 1}}) as service, receiving() as receiver:
-            await subscribed(service, "hook", receiver)
-            await endpoints.test(service, "hook")
+        async with opened(clock) as service, receiving() as receiver:
+            await subscribed(tenant := await without_backlog(service), "hook", receiver)
+            await endpoints.test(tenant, "hook")
             receiver.behave = answers(500)
             await publish(service, 0, 1)
             await soon(lambda: len(receiver.requests) > 1)
-            clock.move(timedelta(days=2))
             await service.tidy()
             receiver.behave = answers(200)
             await publish(service, 1, 2)

@@ -10,7 +10,7 @@ import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.service.accounts import editing
-from sardonyx.store import Store, suspension, tables
+from sardonyx.store import Store, suspension
 from tests.service.deadlines.conftest import (
     GRACE,
     SPENT,
@@ -24,6 +24,7 @@ from tests.service.deadlines.conftest import (
 )
 from tests.service.deadlines.inputs import send
 from tests.service.tenants.conftest import site as site
+from tests.support.expired import expire
 
 UNORDERED = "depot/ship[order->b] NOT PRECEDED BY{b = a, 7 d} shop/order[id->a]"
 PREPAID = UNSHIPPED.replace("1 min", "-1 h TO 1 min")
@@ -277,8 +278,7 @@ def test_a_state_with_documents_that_retention_has_deleted_is_not_merged(rig):
     rig.start(streams={"shop": {"keep_days": 1}})
     rig.publish(replace(order(1, 0), arrival=at(0)), Document("other", "<other/>", "shop", at(1), arrival=at(1)))
     rig.subscribe(UNORDERED)
-    with rig.service.store.writing() as connection:
-        connection.execute(tables.document.delete().filter_by(document_id="o1"))
+    expire(rig.service.store, "shop", "o1")
     rig.subscribe(UNORDERED, "later")
     rig.idle(WAIT)
     rig.publish(ship(1, 200))

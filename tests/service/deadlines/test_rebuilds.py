@@ -21,6 +21,7 @@ from tests.service.deadlines.conftest import (
     without_lateness,
 )
 from tests.service.deadlines.inputs import Feed, start
+from tests.support.expired import expire
 
 SHIPPED = "shop/order[id->a] FOLLOWED BY{a = b, 1 min} depot/ship[order->b]"
 UNORDERED = "depot/ship[order->b] NOT PRECEDED BY{b = a, 1 min} shop/order[id->a]"
@@ -302,7 +303,8 @@ def test_retention_marks_absences_and_takes_nothing_from_other_joins(rig):
     rig.publish(order(1, 100), ship(1, 150), order(2, 300))
     with rig.service.store.writing() as connection:
         connection.execute(tables.subscription.update().values(changed_at=at(0)))
-        connection.execute(tables.document.delete().filter_by(stream="depot"))
+        connection.execute(tables.document.update().filter_by(stream="depot").values(received_at=at(200)))
+    expire(rig.service.store, "depot", "s1")
     rig.subscribe(within(1001))
     rig.publish(tick(2000))
     assert [(each.document_id, each.details.uncertainty) for each in rig.told()] == [

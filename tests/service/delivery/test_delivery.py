@@ -19,7 +19,7 @@ from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, listening, soon, stop_jobs
 from tests.service.receiver import Behave, answers, receiving
-from tests.service.webhooks import hangs, publish, subscribed
+from tests.service.webhooks import hangs, publish, subscribed, without_backlog
 from tests.support.servers.closing import stream_server
 
 
@@ -200,19 +200,18 @@ def test_delivery_goes_on_after_a_restart(opened: Open) -> None:
     asyncio.run(run())
 
 
-def test_old_documents_leave_a_gap(opened: Open) -> None:
-    """An endpoint that was away for longer than documents are kept is told so, before what is left."""
+def test_a_backlog_beyond_its_quota_leaves_a_gap(opened: Open) -> None:
+    """An endpoint that has lost notifications is told so, before the later notifications."""
 
     async def run() -> None:
         clock = SimulatedClock()
-        async with opened(clock, streams={"s": {"keep_days": 1}}) as service, receiving() as receiver:
-            await subscribed(service, "e", receiver)
+        async with opened(clock) as service, receiving() as receiver:
+            await subscribed(await without_backlog(service), "e", receiver)
             receiver.behave = answers(500)
             await publish(service, 0, 3)
             await soon(lambda: receiver.requests)
-            clock.move(timedelta(days=2))
             await service.tidy()
-            assert service.documents(stream="s") == []
+            assert (service.notifications(), len(service.documents(stream="s"))) == ([], 3)
             receiver.behave = answers(200)
             await publish(service, 3, 5)
             async with asyncio.timeout(60):
@@ -279,13 +278,12 @@ def test_refusals_block_nothing(opened: Open) -> None:
 
     async def run() -> None:
         clock = SimulatedClock()
-        async with opened(clock, streams={"s": {"keep_days": 1}}) as service, receiving() as receiver:
-            await subscribed(service, "e", receiver)
-            await asyncio.to_thread(service.register, Subscription("also", "/a[@bad]"), Delivery(endpoint="e"))
+        async with opened(clock) as service, receiving() as receiver:
+            await subscribed(tenant := await without_backlog(service), "e", receiver)
+            await asyncio.to_thread(tenant.register, Subscription("also", "/a[@bad]"), Delivery(endpoint="e"))
             receiver.behave = answers(500)
             await publish(service, 0, 1)
             await soon(lambda: receiver.requests)
-            clock.move(timedelta(days=2))
             await service.tidy()
             receiver.behave = refuses_some
             await service.publish_many([Document(name, f"<a bad='{name}'/>", "s") for name in ("x", "y")])
@@ -297,7 +295,7 @@ def test_refusals_block_nothing(opened: Open) -> None:
             assert sorted(each.document_id or "" for each in service.dead_letters()) == ["x", "x", "y", "y"]
             names += await publish(service, 5, 6)
             await soon(lambda: sorted(receiver.documents()) == names)
-            await soon(lambda: (state := service.endpoint("e")) is not None and state.waiting == 0)
+            await soon(lambda: (state := tenant.endpoint("e")) is not None and state.waiting == 0)
 
     asyncio.run(run())
 

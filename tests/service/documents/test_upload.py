@@ -176,13 +176,13 @@ def test_programs_do_not_take_samples_for_published_documents(site):
     assert user.ok("POST", "/v1/backtest", draft)["documents"] == [dated, sample]
 
 
-def test_a_stream_that_feeds_may_join_gets_the_usual_retention(site):
+def test_an_upload_gives_no_stream_a_retention(site):
     user = site.start()
-    assert "after 30 days" in text_of(upload(user, Profile.load("cap").sample("storm.xml")))
+    assert "without a time limit" in text_of(upload(user, Profile.load("cap").sample("storm.xml")))
     assert "without a time limit" in text_of(upload(user, invoice("R-1")))
     upload(user, "<rss><channel><item><title>News</title></item></channel></rss>", stream="feeds")
     made = {name: (stream.profile, stream.keep_days) for name, stream in site.service.streams.items()}
-    assert made == {"cap": ("cap", 30), "ubl": ("ubl", None), "feeds": (None, 30)}
+    assert made == {"cap": ("cap", None), "ubl": ("ubl", None), "feeds": (None, None)}
 
 
 def test_the_settings_file_overrides_only_the_keys_that_it_states(site):
@@ -200,10 +200,10 @@ def test_the_settings_file_overrides_only_the_keys_that_it_states(site):
         "shortened": ("ubl", 30, "arrival"),
         "reset": (None, None, "document"),
         "timed": ("ubl", None, "document"),
-        "cap": ("cap", 30, "document"),
+        "cap": ("cap", None, "document"),
         "uploads": (None, None, "document"),
-        "released": (None, 30, "document"),
-        "joined": (None, 30, "document"),
+        "released": (None, None, "document"),
+        "joined": (None, None, "document"),
     }
     population = site.service.stages.publishing.population
     assert (population.profile("named"), population.streams.by_arrival) == (UBL, {"named", "shortened"})

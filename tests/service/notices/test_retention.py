@@ -1,4 +1,4 @@
-"""The operator is told when retention falls behind or catches up, and an owner when it deletes undelivered rows."""
+"""The operator is told when retention falls behind or catches up, and an owner when its backlog exceeds the quota."""
 
 from datetime import timedelta
 
@@ -52,8 +52,29 @@ def test_a_lasting_failure_is_told_with_its_cause(rig, service, monkeypatch):
     assert "Retention fails: legal hold" in "".join(notice.itertext())
 
 
-@pytest.mark.parametrize(("tenant", "is_killed"), [(None, False), ("acme", False), ("acme", True)])
-def test_the_deletion_of_undelivered_notifications_is_told(rig, service, tenant, is_killed):
+def test_the_endpoints_that_hold_expired_documents_are_named(rig, service):
+    for name in ("one", "two", "idle"):
+        rig.run(endpoints.put(service, name, "http://127.0.0.1:9/"))
+        rig.run(endpoints.pause(service, name))
+        service.register(Subscription(name, "/idle" if name == "idle" else "/b"), Delivery(endpoint=name))
+    rig.publish(Document("owed", "<b/>", "old"))
+    rig.clock.move(timedelta(days=2))
+    rig.run(service.tidy())
+    (notice,) = rig.notices_after(hours=1)
+    text = "".join(notice.itertext())
+    assert (notice.get("kind"), notice.get("stream")) == ("retention-held", "old")
+    assert "endpoint 'one'" in text and "endpoint 'two'" in text and "idle" not in text
+    for name in ("one", "two"):
+        assert [document.document_id for document in service.documents(stream="old")] == ["owed"]
+        service.unregister(name)
+        rig.run(endpoints.remove(service, name))
+        rig.run(service.tidy())
+        assert rig.wait(minutes=10) == ["retention-held-ended"]
+    assert service.documents(stream="old") == []
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_the_deletion_of_undelivered_notifications_is_told(rig, service, is_killed):
     async def lose_one():
         async with receiving() as receiver:
             receiver.behave = answers(410)
@@ -61,10 +82,9 @@ def test_the_deletion_of_undelivered_notifications_is_told(rig, service, tenant,
                 await endpoints.put(rig.account, name, receiver.url)
                 rig.account.register(Subscription(name, f"/{name}", stream="old"), Delivery(endpoint=name))
             await service.publish(Document("lost", "<gone/>", "old"))
-            rig.clock.move(timedelta(days=2))
             await service.tidy()
 
-    rig.become(tenant, streams=("old",))
+    rig.become("acme", streams=("old",), backlog_bytes=1)
     rig.run(service.report_conditions())
     rig.run(lose_one())
     if is_killed:

@@ -44,7 +44,7 @@ def test_the_write_ahead_log_stays_small(tmp_path, monkeypatch, kind):
 
 
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
-def test_a_start_spares_what_is_undelivered_until_room_is_short(tmp_path, monkeypatch, request, dialect):
+def test_a_start_spares_what_readers_may_poll_until_room_is_short(tmp_path, monkeypatch, request, dialect):
     store = request.getfixturevalue("store_database") if dialect == "postgresql" else None
 
     async def test():

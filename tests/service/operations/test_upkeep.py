@@ -18,7 +18,6 @@ from sardonyx import Document, Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.accounts import endpoints
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.service.maintenance import counting
@@ -262,25 +261,6 @@ def test_what_is_deleted(opened: Open) -> None:
             clock.move(timedelta(days=2))
             await service.tidy()
             assert [each.document_id for each in service.documents(stream="s")] == ["waits", "future"]
-
-    asyncio.run(run())
-
-
-def test_a_gap_reaches_to_the_last_one(opened: Open) -> None:
-    """Also if the stream whose documents are deleted last had only earlier ones."""
-
-    async def run() -> None:
-        clock = SimulatedClock()
-        async with opened(clock, streams={"a": {"keep_days": 1}, "b": {"keep_days": 1}}) as service:
-            await endpoints.put(service, "e", "http://127.0.0.1:9/")
-            await endpoints.pause(service, "e")
-            await asyncio.to_thread(service.register, Subscription("e", "/a"), Delivery(endpoint="e"))
-            for stream in ("b", "a"):
-                await service.publish(Document("1", "<a/>", stream))
-            clock.move(timedelta(days=2))
-            await service.tidy()
-            with service.store.reading() as connection:
-                assert connection.scalar(sa.select(tables.endpoint.c.gap_up_to)) == 2
 
     asyncio.run(run())
 

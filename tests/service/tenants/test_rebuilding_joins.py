@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from sardonyx.joins import reception
-from tests.service.tenants.conftest import JOIN, Site
+from tests.service.tenants.conftest import JOIN, ROOMY, Site
 from tests.support.databases import sql
 
 OWNERS = ("operator", "acme", "zenith")
@@ -168,9 +168,9 @@ def test_a_rebuild_keeps_to_the_quotas_and_streams_of_a_tenant(site):
 
 
 @for_each_owner
-@pytest.mark.parametrize(("window", "is_cut"), [("1 h", False), ("5 d", True)])
+@pytest.mark.parametrize(("window", "is_cut"), [("1 h", False), ("5 d", False), ("INF", True)])
 def test_the_owner_is_told_if_retention_has_deleted_what_the_window_needs(site, owner, window, is_cut, caplog):
-    settings = {"streams": {"shop": {"keep_days": 1}}}
+    settings = {"streams": {"shop": {"keep_days": 1}}, "quotas": ROOMY | {"join_window_seconds": None}}
     operator = site.start(**settings)
     user = user_of(site, owner)
     user.subscribe("j", JOIN.replace("1 h", window), language="xscl", stream="shop")
@@ -185,7 +185,7 @@ def test_the_owner_is_told_if_retention_has_deleted_what_the_window_needs(site, 
     assert letters == [("join_state", "j")] * is_cut
     assert ("of the stream 'shop' from before" in caplog.text) == is_cut
     operator.publish("shop", "s", SHIP)
-    assert user.told("j") == ["s"]
+    assert user.told("j") == ["s"] * (2 if window == "5 d" else 1)
 
 
 def test_matches_in_the_second_of_a_joins_registration_are_counted(site):

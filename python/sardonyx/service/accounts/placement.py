@@ -10,7 +10,6 @@ from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.connectors.feed.preview import Finding
-from sardonyx.service.settings import StreamSettings
 from sardonyx.store import feeds
 from sardonyx.store.documents import is_storable
 from sardonyx.store.reading.queries import Queries
@@ -95,21 +94,18 @@ def stream_of_upload(account: Account, stream: str, profile: Profile | None) -> 
 def make_streams(account: Account, formats: Mapping[str, Sequence[Profile | None]]) -> None:
     """Give each new stream the included profile that most of its uploaded documents have.
 
-    A stream that feeds may join later gets the usual retention. Any other stream without a retention keeps its
-    documents, also once the settings file names it. It blocks. Hold `AddedFeeds.changing`.
+    These streams get no retention, not even from a feed that is added later. It blocks. Hold `AddedFeeds.changing`.
     """
     made, population = [], account.stages.publishing.population
     for stream, profiles in formats.items():
         ((name, _),) = Counter(profile.name if profile else "" for profile in profiles).most_common(1)
         profile = Profile.load(name) if name in Profile.names() else None
-        if (profile is None and stream != _FEEDS) or not is_new(account, stream):
+        if profile is None or stream == _FEEDS or not is_new(account, stream):
             if stream not in population.keep_days:
                 feeds.keep_without_limit(account.store, stream)
-        elif profile is not None and profile.time_is_business_date:
-            made.append(feeds.AddedStream(stream, name, None, "arrival"))
         else:
-            profile_name = None if stream == _FEEDS else name
-            made.append(feeds.AddedStream(stream, profile_name, StreamSettings().keep_days, "document"))
+            clock = "arrival" if profile.time_is_business_date else "document"
+            made.append(feeds.AddedStream(stream, name, None, clock))
     if made:
         feeds.add(account.store, [], made)
     population.load_streams()

@@ -19,7 +19,6 @@ from sardonyx.service import outgoing
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import Place, document_profiles, is_new, place_of
 from sardonyx.service.connectors.feed.preview import TITLE_CHARACTERS, Finding, Previewer
-from sardonyx.service.settings import StreamSettings
 from sardonyx.service.sources.fetching import FeedPool, Fetcher, FetchError, own_network
 from sardonyx.service.sources.health import printable
 from sardonyx.store import feeds
@@ -196,8 +195,12 @@ async def add(
     every_seconds: float | None,
     *,
     notify_backlog: bool,
+    keep_days: float | None = None,
 ) -> Listed:
-    """Follow a feed that was previewed. Raises `SourceConflictError`, `QuotaError`, and what `preview` raises."""
+    """Follow a feed that was previewed. Raises `SourceConflictError`, `QuotaError`, and what `preview` raises.
+
+    `keep_days` is the retention of the feed's stream, if that is new.
+    """
     assert seen.found.url is not None
     assert seen.place is not None
     url, (stream, profile) = seen.found.url, seen.place
@@ -205,7 +208,7 @@ async def add(
     def store() -> SourceKey:
         additions = _Additions(account, every_seconds, _SECONDS, notify_backlog)
         key = additions.take(url, title or seen.found.title, stream, profile)
-        additions.store()
+        additions.store(keep_days)
         return key
 
     async with account.stages.feeds.changing:
@@ -222,8 +225,9 @@ async def import_opml(
     every_seconds: float | None,
     *,
     notify_backlog: bool,
+    keep_days: float | None = None,
 ) -> ImportReport:
-    """Add the feeds of a file, without fetching them first. Raises `DocumentError` and `QuotaError`."""
+    """Add the feeds of a file as `add` does, without fetching them first. Raises `DocumentError` and `QuotaError`."""
     _require_feeds(account)
     if stream is not None:
         account.require_publishing(stream)
@@ -245,7 +249,7 @@ async def import_opml(
                 duplicates += 1
             except SardonyxError as error:
                 refused.append(Refusal(each.line, _title(each.title), printable(error.message, 400)))
-        additions.store()
+        additions.store(keep_days)
         return ImportReport(len(additions.new), duplicates, refused)
 
     async with account.stages.feeds.changing:
@@ -404,10 +408,10 @@ class _Additions:
         self.new.append(AddedFeed(*key, self._tenant, url, _title(title), self._seconds, self._notifies, now))
         return key
 
-    def store(self) -> None:
+    def store(self, keep_days: float | None) -> None:
         population = self._account.stages.publishing.population
         made = [
-            _new_stream(name, profile) if is_new(self._account, name) else AddedStream(name)
+            _new_stream(name, profile, keep_days) if is_new(self._account, name) else AddedStream(name)
             for name, profile in self._streams.items()
             if name not in population.streams.added
         ]
@@ -415,8 +419,8 @@ class _Additions:
         population.load_streams()
 
 
-def _new_stream(name: str, profile: str | None) -> AddedStream:
-    return AddedStream(name, profile, StreamSettings().keep_days, "arrival" if has_business_dates(profile) else None)
+def _new_stream(name: str, profile: str | None, keep_days: float | None) -> AddedStream:
+    return AddedStream(name, profile, keep_days, "arrival" if has_business_dates(profile) else None)
 
 
 def _require_feeds(account: Account) -> None:

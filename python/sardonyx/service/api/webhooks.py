@@ -19,8 +19,8 @@ class WebhookMessage(Model):
     """The body that a webhook receives."""
 
     type: Literal["notifications", "test", "gap"] = Field(
-        description="`test` is sent when the endpoint is tested. `gap` says that notifications were deleted for their "
-        "age before they could be delivered."
+        description="`test` is sent when the endpoint is tested. `gap` says that notifications were deleted before "
+        "they could be delivered, because the tenant's quota `backlog_bytes` was exceeded."
     )
     timestamp: datetime = Field(description="When the last notification was created, or else the message.")
     data: list[NotificationState] = Field(description="Up to 100 notifications, in order; empty for the other types.")

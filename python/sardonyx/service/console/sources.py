@@ -24,6 +24,8 @@ from sardonyx.store.service.counters import histograms
 
 __all__ = ["router"]
 
+_KEEP_DAYS = 30
+"""The retention of a stream that is made for a feed. The forms show it."""
 _ROWS = 50
 _STREAMS = 12
 _INTERVALS = {
@@ -93,6 +95,8 @@ def router(pages: Pages) -> APIRouter:
             q=q,
             page=page,
             added=next((each for each in every if each.id == added), None),
+            new_keep_days=_KEEP_DAYS,
+            keep_days=account.stages.publishing.population.keep_days,
             may_add=sources.may_add(account),
             needs_channel=account.tenant_id is None and not account.stages.channels.usable_by(None),
             streams=open_streams(account),
@@ -116,7 +120,9 @@ def router(pages: Pages) -> APIRouter:
             stream, profile = given.stream.strip() or None, given.profile or None
             seen = await sources.preview(account, given.url, stream, profile, given.choice)
             if given.do == "add" and seen.place is not None:
-                new = await sources.add(account, seen, None, given.every_seconds, notify_backlog=given.notify_backlog)
+                new = await sources.add(
+                    account, seen, None, given.every_seconds, notify_backlog=given.notify_backlog, keep_days=_KEEP_DAYS
+                )
                 return RedirectResponse(place("sources", added=new.id), 303)
         except SardonyxError as refusal:
             error = refusal
@@ -132,7 +138,9 @@ def router(pages: Pages) -> APIRouter:
         try:
             if not (payload := b"" if file is None else await file.read()):
                 raise SettingsError("choose an OPML file")
-            report = await sources.import_opml(account, payload, None, None, None, notify_backlog=notify_backlog)
+            report = await sources.import_opml(
+                account, payload, None, None, None, notify_backlog=notify_backlog, keep_days=_KEEP_DAYS
+            )
         except SardonyxError as error:
             return await asyncio.to_thread(listing, account, request, import_error=error)
         return await asyncio.to_thread(listing, account, request, report=report)

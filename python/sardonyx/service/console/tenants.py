@@ -42,6 +42,7 @@ _LABELS = {
     "join_state_bytes": "Join state (bytes)",
     "subscription_bytes": "Size of alerts and recipients (bytes)",
     "notification_bytes_per_day": "Stored notifications (bytes per day)",
+    "backlog_bytes": "Undelivered notifications (bytes)",
     "buffered_bytes": "Buffered notifications (bytes)",
 }
 _QUOTAS = {name: _LABELS.get(name, name.replace("_", " ").capitalize()) for name in Quotas.model_fields}

@@ -112,7 +112,7 @@ class OutgoingMessage:
     """What is sent to an endpoint in one attempt."""
 
     kind: Literal["notifications", "test", "gap", "confirmation"]
-    """A `gap` says that notifications were deleted as too old before they could be delivered."""
+    """A `gap` says that notifications were deleted before they could be delivered, beyond a tenant's quota."""
     endpoint: Endpoint
     created_at: datetime
     notifications: Sequence[LogEntry] = ()

@@ -85,10 +85,10 @@ class Joins:
         self._clock = clock
         self._hooks = hooks
 
-        self._tenant_joins = TenantJoins(store, tenants, clock, population.keep_days, self._is_excused)
+        self._tenant_joins = TenantJoins(store, tenants, clock, self._is_excused)
         session.suspender.include(self._tenant_joins)
         folder = settings.data / "joins"
-        self._operator_joins = OperatorJoins(store, population.index, folder, population.keep_days, clock.now)
+        self._operator_joins = OperatorJoins(store, population.index, folder, clock.now)
         self._operator_joins.restore()
         self._deadlines = deadlines = Deadlines(self._operator_joins, self._tenant_joins, broker_settings)
 

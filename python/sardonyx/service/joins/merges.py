@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
@@ -16,8 +16,8 @@ from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState
 from sardonyx.model import to_microseconds
 from sardonyx.service.joins.commits import JoinCommits
 from sardonyx.service.joins.engines.merge import Merge
+from sardonyx.store import completeness
 from sardonyx.store.joins import included_samples, join_rebuilds
-from sardonyx.store.reading import history
 
 __all__ = ["Merges"]
 
@@ -29,8 +29,8 @@ _MOST_WAITS = 120
 @dataclass(slots=True)
 class _Candidate:
     state: _State
-    first_arrivals: Mapping[str, datetime | None] | None = None
-    """For each stream with a retention, its oldest document at the end of the state's replay; None after a restart."""
+    complete_since: Mapping[str, datetime] = field(default_factory=dict)
+    """How far retention had deleted each stream at the end of the state's replay. It is empty after a restart."""
     kind: Hashable = ()
     """Equal for states that one replay can serve. It is empty until it is needed, and None if the state stays alone."""
 
@@ -61,7 +61,7 @@ class Merges:
 
     def note_attached(self, owner: str, state: _State, kind: Hashable = ()) -> None:
         """Note a state whose replay has just ended."""
-        self._candidates.setdefault(owner, []).append(_Candidate(state, self._first_arrivals(owner), kind))
+        self._candidates.setdefault(owner, []).append(_Candidate(state, self._complete_since(owner), kind))
 
     def owners(self) -> list[str]:
         """The owners that have several rebuilt states. It forgets the states that are gone."""
@@ -142,17 +142,12 @@ class Merges:
             kinds.add((frozenset(outline.streams), outline.needs_time, outline.is_absence, periods))
         return frozenset(kinds)
 
-    def _first_arrivals(self, owner: str) -> dict[str, datetime | None]:
-        memory = self._deadlines.memory(owner)
-        streams = memory.complete_since(memory.readable(owner))
-        return {stream: history.first_arrival(self._store, stream) for stream in streams}
+    def _complete_since(self, owner: str) -> dict[str, datetime]:
+        return completeness.complete_since(self._store, self._deadlines.memory(owner).readable(owner))
 
     def _complete(self, owner: str, candidates: Sequence[_Candidate]) -> list[_Candidate]:
         """The candidates that hold no document which retention may have deleted."""
-        memory = self._deadlines.memory(owner)
-        complete_since = memory.complete_since(memory.readable(owner))
-        first_ever = history.first_arrival_ever(self._store)
-        first_arrivals = self._first_arrivals(owner)
+        complete_since = self._complete_since(owner)
 
         def has_lost(candidate: _Candidate, stream: str, since: datetime) -> bool:
             stream_sets = [each for each in candidate.state.engine.stream_sets() if each.reads(stream)]
@@ -161,8 +156,7 @@ class Merges:
             ]
             if not times_us or min(times_us) - candidate.state.reach_us >= to_microseconds(since):
                 return False
-            is_untouched = first_ever is not None and first_ever >= since
-            return not is_untouched and (candidate.first_arrivals or {}).get(stream, ()) != first_arrivals.get(stream)
+            return candidate.complete_since.get(stream) != since
 
         return [
             candidate

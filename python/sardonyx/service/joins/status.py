@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from sardonyx import _core
+from sardonyx.joins.engine import StreamSet
 from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import Document
 from sardonyx.service.joins.engines.deadlines import Deadlines, RunningJoin
@@ -91,6 +92,10 @@ class JoinStatus:
     def saved_positions(self) -> list[tuple[int, int]]:
         """For each saved state, the last document and the last advance that it covers."""
         return self._deadlines.operator_joins.saved_positions() + self._tenant_joins.saved_positions()
+
+    def stream_sets(self) -> dict[str, list[StreamSet]]:
+        """By owner with a join that needs time to pass, the times of its joins."""
+        return {owner: broker.joins.stream_sets() for owner, broker in self._deadlines.brokers()}
 
     # Tenants
 

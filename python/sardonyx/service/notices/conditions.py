@@ -90,6 +90,8 @@ KINDS: Mapping[str, Kind] = {
     "disk-full": Kind("", "The disk is full", "The disk is no longer full"),
     "delivery-held": Kind("", "Delivery waits for a transaction", "Delivery no longer waits for a transaction"),
     "retention-behind": Kind("", "Retention has fallen behind", "Retention has caught up"),
+    "retention-held": Kind("stream", "{} keeps expired documents", "{} no longer keeps these expired documents"),
+    "retention-off": Kind("stream", "{} no longer deletes old documents", "{} has had no further change"),
     "store-encoding": Kind("", "The database is not in UTF8", "The database is now in UTF8"),
     "store-rewound": Kind("", "The database has lost commits", "The database has lost no further commits"),
     "service-interrupted": Kind("", "The service was interrupted", "The service has had no further interruptions"),

@@ -60,7 +60,7 @@ CONDITION_REMEDIES = {
     "rules-unchecked": "Open the pages of important rules, which show the recent documents that they have left out.",
     "subscription-repeat": "Change the key by which the alert recognises repeats.",
     "subscription-warning": "Try the alert on this document, and change the alert if its answer is wrong.",
-    "subscription-rebuilt": "Check the older documents by hand. Before an edit, keep_days should exceed the window.",
+    "subscription-rebuilt": "Check the older documents by hand.",
     "endpoint-repeat": "If this happens often, check why the receiver responds slowly.",
     "deadlines-held": "Deadlines wait until it has caught up. Repair or remove the source.",
     "joins-waiting": "Repair the source that is behind, or check it more often.",

@@ -14,7 +14,8 @@ import time
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import datetime
+from functools import cached_property
 from itertools import chain
 from typing import Any, NamedTuple
 
@@ -29,6 +30,7 @@ from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, from_microseconds, to_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, holding
+from sardonyx.store import completeness
 from sardonyx.store.joins import included_samples
 from sardonyx.store.reading import history
 from sardonyx.store.records import StoredDocument, StoredSubscription
@@ -194,13 +196,15 @@ class ReplySearch:
         """The time of a document for the join."""
         return self._time_us(self._load(document, str(document.number)))
 
-    def keeps_replies(self, request_time_us: int, now: datetime) -> bool:
-        """Whether retention cannot have deleted a reply to a request yet."""
-        age_us = to_microseconds(now) - request_time_us - self._shift_us
+    def keeps_replies(self, request_time_us: int) -> bool:
+        """Whether retention cannot have deleted a reply to a request."""
+        return all(to_microseconds(since) <= request_time_us + self._shift_us for since in self._complete_since)
+
+    @cached_property
+    def _complete_since(self) -> list[datetime]:
         stream = self.outline.streams[1]
-        keep_days = self._account.stages.publishing.population.keep_days
-        limits = (keep_days.get(name) for name in (self._account.streams if stream is None else [stream]))
-        return all(days is None or age_us < days * timedelta(days=1).total_seconds() * 1e6 for days in limits)
+        streams = self._account.scope.streams if stream is None else [stream]
+        return list(completeness.complete_since(self._account.store, streams).values())
 
     def _replies(
         self, requests: Mapping[StoredDocument, int], allowance: Allowance, after: int | None = None

@@ -212,7 +212,7 @@ def _states(
         elif is_rebuilding:
             kind = "unknown"
             reason = f"No {noun} was found, and the alert is still reading the stored documents."
-        elif is_past and has_all_replies and not is_held and search.keeps_replies(time_us, now):
+        elif is_past and has_all_replies and not is_held and search.keeps_replies(time_us):
             why = "Its deadline had passed when the alert was saved, or its notification was suppressed."
             kind = "overdue"
             reason = f"No {noun} has come. {why}"

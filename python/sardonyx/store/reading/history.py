@@ -196,13 +196,6 @@ def first_arrival(store: Store, stream: str) -> datetime | None:
     return arrival
 
 
-def first_arrival_ever(store: Store) -> datetime | None:
-    """When the store's first document or sample arrived; None if it has been deleted."""
-    both = (sa.select(columns.received_at).where(columns.number == 1) for columns in (_document, _sample))
-    with store.reading() as connection:
-        return next(filter(None, map(connection.scalar, both)), None)
-
-
 def payload_of(store: Store, number: int) -> bytes | None:
     """The payload of a document or sample; None if it has been deleted."""
     with store.reading() as connection:

@@ -21,6 +21,7 @@ from sardonyx.store.tables.documents import (
     document_day,
     document_key,
     indexed,
+    retention,
     sample,
 )
 from sardonyx.store.tables.joins import (
@@ -116,6 +117,7 @@ __all__ = [
     "pipeline_document",
     "pipeline_offset",
     "reported_request",
+    "retention",
     "rule_check",
     "sample",
     "seen",

@@ -75,6 +75,13 @@ indexed = Table(
 )
 """At most one row: how far `document_key` and `document_day` are complete, and a hash of the profiles behind them."""
 
+retention = Table(
+    "sardonyx_retention", metadata, Column("stream", Text, primary_key=True), Column("complete_since_us", NUMBER)
+)
+"""For each stream that retention has deleted from, the time of arrival since which it has deleted no document.
+
+A row without a time says that this is not recorded yet; see `store.migrations.former_retention`."""
+
 sample = Table(
     "sardonyx_sample",
     metadata,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from sqlalchemy import (
     BigInteger,
     Column,
@@ -56,6 +58,12 @@ Index(
 )
 _is_timed = notification.c.details.is_not(None)
 Index("sardonyx_notification_timed", notification.c.document_id, sqlite_where=_is_timed, postgresql_where=_is_timed)
+_IF_DETACHED: dict[str, Any] = {
+    "sqlite_where": notification.c.document.is_(None),
+    "postgresql_where": notification.c.document.is_(None),
+}
+Index("sardonyx_notification_detached", notification.c.document, notification.c.number, **_IF_DETACHED)
+Index("sardonyx_notification_detached_id", notification.c.document_id, notification.c.document, **_IF_DETACHED)
 
 index_by_tenant(notification, "subscription_id", "number")
 

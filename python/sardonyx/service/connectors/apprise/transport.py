@@ -34,9 +34,7 @@ _COMPOSING = 2
 """Messages composed at a time; thousands of workers would otherwise fill the thread pool that the database needs."""
 _FIXED = {
     "test": Item("Test from Sardonyx", "Notifications will arrive here."),
-    "gap": Item(
-        "Notifications were lost", "Some notifications were deleted as too old before they could be delivered."
-    ),
+    "gap": Item("Notifications were lost", "Too many notifications were waiting, so the oldest ones were deleted."),
 }
 _ANY_LAYOUT = Layout(1000, 100)
 _SHIPMENTS = 200

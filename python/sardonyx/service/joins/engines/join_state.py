@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
@@ -26,7 +26,7 @@ from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document, to_microseconds
 from sardonyx.service.joins.engines.former_rules import join_as_logged
 from sardonyx.settings import JoinSettings, microseconds
-from sardonyx.store import Store
+from sardonyx.store import Store, completeness
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.joins import join_advances, join_periods, join_queue, join_rebuilds, join_snapshots
@@ -66,18 +66,15 @@ class JoinMemory(ABC):
     restoring and rebuilding are the same for all owners, and every way back to a state goes through `_replay`.
 
     Methods that change or save state must run where documents are published, so that none is published meanwhile.
-    `keep_days` is the retention by stream, and `now` tells the time that retention goes by.
+    `now` tells the time that retention goes by.
     """
 
     _threads = 1
     """How many threads a replay may use."""
 
-    def __init__(
-        self, store: Store, settings: JoinSettings, keep_days: Mapping[str, float | None], now: Callable[[], datetime]
-    ) -> None:
+    def __init__(self, store: Store, settings: JoinSettings, now: Callable[[], datetime]) -> None:
         self._store = store
         self._settings = settings
-        self._keep_days = keep_days
         self.now = now
         self._covered = history.last_document(store)
         """The number of the last document that the state reflects."""
@@ -408,21 +405,12 @@ class JoinMemory(ABC):
         self._covered = max(self._covered, stored[-1][0])
         return full
 
-    def complete_since(self, streams: Collection[str] | None) -> dict[str, datetime]:
-        """For those of some streams (None: all) that have a retention, since when it has deleted no document."""
-        now = self.now()
-        found = {}
-        for stream, days in dict(self._keep_days).items():  # another thread may add a stream
-            if days is not None and (streams is None or stream in streams):
-                oldest = history.first_arrival(self._store, stream) or now
-                found[stream] = min(now - timedelta(days=min(days, now.timestamp() / 86_400)), oldest)
-        return found
-
     def _report_deleted(self, owner: str, joins: Sequence[Registration]) -> None:
         """Tell the owner if retention has deleted documents that the windows of its rebuilt joins reach back to."""
         if (broker := self._broker_of(owner)) is None:
             return
-        complete_since = {name: kept.timestamp() for name, kept in self.complete_since(self._streams([owner])).items()}
+        recorded = completeness.complete_since(self._store, self._streams([owner]))
+        complete_since = {name: kept.timestamp() for name, kept in recorded.items()}
         for name, reads, since in _needs(broker, joins):
             if cut := [it for it, kept in complete_since.items() if since < kept and (reads is None or it in reads)]:
                 kept_since = _shown(datetime.fromtimestamp(complete_since[cut[0]], UTC))

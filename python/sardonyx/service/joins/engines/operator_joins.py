@@ -48,10 +48,9 @@ class OperatorJoins(JoinMemory):
         store: Store,
         index: SavedIndex,
         folder: Path,
-        keep_days: Mapping[str, float | None],
         now: Callable[[], datetime],
     ) -> None:
-        super().__init__(store, index.broker.settings.joins, keep_days, now)
+        super().__init__(store, index.broker.settings.joins, now)
         self._index = index
         self._folder = folder
         self._name = store.identity

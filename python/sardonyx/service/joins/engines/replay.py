@@ -21,7 +21,7 @@ from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined, JoinOutput
 from sardonyx.joins.progress import InputProgress
-from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_joins
+from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_joins, reach_us
 from sardonyx.joins.reception import Reception
 from sardonyx.joins.undated import is_undated
 from sardonyx.model import Document, Stamp, from_microseconds, to_microseconds
@@ -30,7 +30,7 @@ from sardonyx.service.joins.engines.replayed_frontiers import HOLD, Delay, Front
 from sardonyx.service.joins.engines.replayed_samples import ReplayedSamples
 from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_absences, settle_others
 from sardonyx.settings import microseconds
-from sardonyx.store import Store
+from sardonyx.store import Store, completeness
 from sardonyx.store.documents import runs
 from sardonyx.store.joins import join_advances, join_queue, join_rebuilds
 from sardonyx.store.joins.join_advances import Advance, Logged
@@ -53,7 +53,7 @@ _RECENT_ADVANCES = 100
 _RELEASE_US = 60_000_000
 """For this long after a hold has ended, its deadlines may still be open."""
 _LOGGED_US = 29 * _DAY_US
-"""For this long, retention leaves an absence in the log."""
+"""An older result that the clock has fired counts as reported, even if the log no longer has it."""
 
 
 class Gap(NamedTuple):
@@ -236,10 +236,17 @@ class Replay:
         waiting = join_queue.unjoined(self._store, tenant)
         for logged in join_advances.after(self._store, edit.advance, 0, [tenant]):
             waiting.update(logged.advance.documents or ())
+        # A request that retention has spared for an endpoint may have lost its reply.
+        complete_since = completeness.complete_since(self._store, self._streams) if self._can_hold else {}
+
+        def is_joined(stored: tuple[int, Document]) -> bool:
+            number, document = stored
+            since = complete_since.get(document.stream or "")
+            return number not in waiting and (since is None or (document.arrival or since) >= since)
+
         for step in self._history((first - 1, 0), (edit.document, edit.advance), is_past=True):
             if not isinstance(step, Advance):
-                joined = (numbered for numbered in step if numbered[0] not in waiting)
-                for frontiers, stored in groupby(joined, self._frontiers_of):
+                for frontiers, stored in groupby(filter(is_joined, step), self._frontiers_of):
                     self._frontiers.prepare(self._engines, frontiers)
                     self._join_past(list(stored), first)
             elif step.pause is not None and (self._has_absences or self._can_hold):
@@ -510,20 +517,22 @@ class Replay:
 
     def _note_gaps(self, clock_us: int, start_us: int) -> None:
         """Find the gaps in the windows, also before `start_us`. Retention goes on during a replay, so this is last."""
-        complete_since = self._memory.complete_since(self._streams)
+        complete_since = completeness.complete_since(self._store, self._streams)
         joins = dict(self.state.joins)
         deleted = [Gap(stream, since, is_deleted=True) for stream, since in complete_since.items()]
         selective = sorted(filter(self._reads, self._selective_streams()))
         now_us = to_microseconds(self._memory.now()) if clock_us == -FOREVER_US else clock_us
+        # For undated documents, time has gone on since the last one, and retention has followed it.
+        passed_us = now_us if any(self.is_dated.values()) else max(now_us, to_microseconds(self._memory.now()))
         if self.is_resumed and self._can_hold:
             now_us = min(now_us, *(row.paused_us for row in self.rebuilds))
-        first = history.first_arrival_ever(self._store)  # nothing can have been deleted from before that
+            passed_us = min(passed_us, *(row.paused_us for row in self.rebuilds))
         for row in self.rebuilds:
             name = row.subscription_id
             outline = outline_of(self._engine.index, row.subscription_id)
             assert outline is not None
             needed_us = max(now_us - self._longest_us, row.began_us or -FOREVER_US)
-            gaps = [gap for gap in deleted if row.began_us or first is None or first < gap.until]
+            gaps = [gap for gap in deleted if passed_us - self._longest_us < to_microseconds(gap.until)]
             if (widened_us := self._widened_us[name]) > -FOREVER_US:
                 gaps += (Gap(stream, from_microseconds(widened_us), is_deleted=False) for stream in selective)
             gaps = sorted((gap for gap in gaps if needed_us < to_microseconds(gap.until)), key=attrgetter("until"))
@@ -566,13 +575,7 @@ def _wanted(index: _core.Index, name: str) -> object:
 
 def _reach_us(source: _core.Index, index: _core.Index, names: Sequence[str]) -> int:
     """Copy the publishers that some joins need into their index, and return how far back the joins reach."""
-
-    def reach_us(name: str) -> int:
-        if (extent := index.join_extent(name)) is None or (outline := outline_of(index, name)) is None:
-            return 0
-        spans_us = ((upper_us or 0) - min(lower_us or 0, 0) for lower_us, upper_us in outline.windows_us)
-        return FOREVER_US if extent[1] is None else max(extent[1], sum(spans_us))
-
     found = add_publishers(source, index, names)
     publishers = [name for name in found if len(found) > 1 and index.published_stream(name)]
-    return min(max(map(reach_us, names)) + sum(map(reach_us, publishers)), FOREVER_US)
+    upstream_us = sum(reach_us(index, name) for name in publishers)
+    return min(max(reach_us(index, name) for name in names) + upstream_us, FOREVER_US)

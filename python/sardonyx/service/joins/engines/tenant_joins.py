@@ -64,13 +64,12 @@ class TenantJoins(JoinMemory):
         store: Store,
         tenants: Tenants,
         clock: Clock,
-        keep_days: Mapping[str, float | None],
         is_excused: Callable[[str], bool],
     ) -> None:
         """`is_excused` says whether a backlog or an outage may have filled a tenant's state, which gets no strike."""
         self._tenants = tenants
         settings = tenants.settings
-        super().__init__(store, settings.broker.joins, keep_days, clock.now)
+        super().__init__(store, settings.broker.joins, clock.now)
         self._patterns = QuietBroker(within(settings.broker, settings.quotas))
         self._match_patterns = BrokerMatcher(self._patterns)
         self._routed_streams: set[object] = set()

@@ -13,7 +13,10 @@ from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.store import Store
 
-__all__ = ["LastDeleted", "forget_unregistered", "note", "up_to"]
+__all__ = ["HAS_AGREED", "LastDeleted", "forget_unregistered", "note", "up_to"]
+
+HAS_AGREED = sa.func.coalesce(tables.endpoint.c.confirmation, "confirmed") == "confirmed"
+"""Whether an endpoint is owed its notifications. A recipient who has unsubscribed or never confirmed is not."""
 
 _deleted, _subscription = tables.deleted.c, tables.subscription.c
 _OF_ALL = sa.select(tables.store.c.deleted_up_to)
@@ -32,9 +35,8 @@ ON CONFLICT (reader) DO UPDATE SET up_to = excluded.up_to WHERE sardonyx_deleted
 """
 _UNDELIVERED = """
 SELECT name, number FROM given JOIN endpoint ON endpoint_id = name
-WHERE number > endpoint.cursor AND coalesce(endpoint.confirmation, '') <> 'unsubscribed'
+WHERE number > endpoint.cursor AND coalesce(endpoint.confirmation, 'confirmed') = 'confirmed'
 """
-# Another stream may have made a gap that reaches further.
 _RAISE_GAP = sa.text(
     "UPDATE endpoint SET gap_up_to = :number WHERE endpoint_id = :name AND coalesce(gap_up_to, 0) < :number"
 )

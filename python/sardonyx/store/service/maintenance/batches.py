@@ -14,7 +14,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sardonyx.store import Store, tables
+from sardonyx.model import to_microseconds
+from sardonyx.store import Store, completeness, tables
 from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.failures import ConflictError, failure_of, retried
 from sardonyx.store.reading.history import last_document
@@ -22,7 +23,7 @@ from sardonyx.store.service.delivery.deleted import LastDeleted, note
 from sardonyx.store.service.maintenance import cascade
 from sardonyx.store.sizes import bytes_of
 
-__all__ = ["Batches"]
+__all__ = ["Batches", "OwedError"]
 
 _AT_A_TIME = 20_000
 _DELETED_AT_A_TIME = 500
@@ -51,14 +52,19 @@ _Delete = Callable[[sa.Connection, list[Any]], Sequence[LastDeleted]]
 """Deletes the rows of some keys, and returns the last notifications that went with them."""
 
 
+class OwedError(Exception):
+    """A transaction has deleted nothing, because some of its notifications have become undelivered meanwhile."""
+
+
 class Batches:
     """Deletes rows in transactions that are bounded in bytes, and in smaller ones if the disk has no room for these.
 
-    On PostgreSQL, several threads may delete at once.
+    On PostgreSQL, several threads may delete at once. Undelivered notifications are deleted only with `gaps`, which
+    then gets their endpoints, each with the number of the last one. Otherwise the methods raise `OwedError`.
     """
 
     def __init__(
-        self, store: Store, gaps: dict[str, int], is_disk_full: bool, spared: Callable[[], Container[int]]
+        self, store: Store, gaps: dict[str, int] | None, is_disk_full: bool, spared: Callable[[], Container[int]]
     ) -> None:
         self.store, self._gaps, self._is_disk_full, self._spared = store, gaps, is_disk_full, spared
         self._is_sqlite = store.engine.dialect.name == "sqlite"
@@ -89,12 +95,13 @@ class Batches:
         while rows := self.sizes(key, chosen, _AT_A_TIME):
             self.delete(rows, delete or partial(_drop, key))
 
-    def delete_documents(self, chosen: sa.ColumnElement[bool]) -> None:
+    def delete_documents(self, stream: str, chosen: sa.ColumnElement[bool]) -> None:
         """Delete about `rows` documents. Their sizes are read one by one only if they need several transactions."""
         as_json = sa.func.json_group_array if self._is_sqlite else sa.func.json_agg
         summary = sa.select(sa.cast(as_json(_document.number), sa.Text), sa.func.sum(_own_size(tables.document)))
+        summary = summary.add_columns(sa.func.max(_document.received_at))
         with self.reading() as connection:
-            listed, size = connection.execute(summary.where(chosen)).one()
+            listed, size, newest = connection.execute(summary.where(chosen)).one()
             if not size:
                 return
             numbers = json.loads(listed)
@@ -104,9 +111,10 @@ class Batches:
         deletable = {number for number in numbers if number not in spared}
         if not deletable:
             return
-        if size > self.bytes or not self._commit_if_room(sorted(deletable), int(size), cascade.delete_documents):
+        delete = partial(_delete_documents, stream, to_microseconds(newest))
+        if size > self.bytes or not self._commit_if_room(sorted(deletable), int(size), delete):
             rows = [row for row in self.sizes(_document.number, chosen, len(numbers)) if row[0] in deletable]
-            self.delete(rows, cascade.delete_documents, self._delete_notifications_of)
+            self.delete(rows, delete, self._delete_notifications_of)
 
     def _delete_notifications_of(self, document: int) -> None:
         self.delete_all(_notification.number, _notification.document == document, cascade.delete_notifications)
@@ -164,7 +172,10 @@ class Batches:
                     connection.exec_driver_sql(f"SET LOCAL lock_timeout = '{_LOCK_TIMEOUT}'")
                     connection.execute(_LOCK_STORE)  # before any endpoint, as the removal of an endpoint does
                 gaps = note(connection, deleted)
-            self._gaps.update({name: max(last, self._gaps.get(name, 0)) for name, last in gaps.items()})
+                if gaps and self._gaps is None:
+                    raise OwedError
+            if self._gaps is not None:
+                self._gaps.update(gaps)
 
     @contextmanager
     def reading(self) -> Iterator[sa.Connection]:
@@ -220,6 +231,14 @@ def _size(table: sa.Table) -> sa.ColumnElement[int]:
         total = sa.select(sa.func.sum(_size(part))).where(part.c.document == _document.number)
         size += sa.func.coalesce(total.scalar_subquery(), 0)
     return size
+
+
+def _delete_documents(
+    stream: str, newest_us: int, connection: sa.Connection, numbers: list[Any]
+) -> Sequence[LastDeleted]:
+    deleted = cascade.delete_documents(connection, numbers)
+    completeness.raise_to(connection, stream, newest_us + 1)
+    return deleted
 
 
 def _drop(key: sa.Column[Any], connection: sa.Connection, keys: list[Any]) -> Sequence[LastDeleted]:

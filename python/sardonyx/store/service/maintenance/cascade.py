@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.service.delivery.deleted import LastDeleted
 
-__all__ = ["AMONG", "delete_documents", "delete_notifications", "numbers_parameter"]
+__all__ = ["AMONG", "among", "delete_documents", "delete_notifications", "numbers_parameter"]
 
 AMONG = {
     "sqlite": "IN (SELECT value FROM json_each(:numbers))",
@@ -27,6 +27,12 @@ def numbers_parameter(connection: sa.Connection, numbers: Sequence[int]) -> dict
     return {"numbers": text if connection.dialect.name == "sqlite" else f"{{{text[1:-1]}}}"}
 
 
+def among(connection: sa.Connection, column: sa.Column[int], numbers: Sequence[int]) -> sa.ColumnElement[bool]:
+    """The condition that a column has one of any count of numbers, for a statement with no other such condition."""
+    text = f"{column.table.name}.{column.name} {AMONG[connection.dialect.name]}"
+    return sa.and_(sa.text(text).bindparams(**numbers_parameter(connection, numbers)))
+
+
 def delete_notifications(connection: sa.Connection, numbers: Sequence[int]) -> Sequence[LastDeleted]:
     """Delete notifications. The result is for `deleted.note`."""
     return _delete_notifications(connection, "number", numbers_parameter(connection, numbers))
@@ -37,7 +43,7 @@ def delete_documents(connection: sa.Connection, numbers: Sequence[int]) -> Seque
     chosen, among = numbers_parameter(connection, numbers), AMONG[connection.dialect.name]
     deleted = _delete_notifications(connection, "document", chosen)
     # If that statement has waited for a redirection, it has not seen the notifications under their new numbers.
-    # The foreign key would delete these without a gap for their endpoint.
+    # The foreign key would delete these, although their endpoint is still to get them.
     if connection.scalar(sa.text(f"SELECT count(*) FROM notification WHERE document {among}"), chosen):
         raise ConflictError("notifications of expired documents appear while retention deletes them")
     connection.execute(sa.text(f"DELETE FROM sardonyx_document_key WHERE document {among}"), chosen)

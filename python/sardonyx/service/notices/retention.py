@@ -1,0 +1,71 @@
+"""Tells the operator why documents are kept longer than expected."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from itertools import islice
+
+from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.service.notices.conditions import Conditions
+from sardonyx.store import Store
+from sardonyx.store.migrations import former_retention
+from sardonyx.store.reading.history import first_arrival
+from sardonyx.store.service.maintenance.limits import Limits
+from sardonyx.store.service.maintenance.owed import Owed
+
+__all__ = ["report_holders", "report_upgrade"]
+
+_HELD = "retention-held"
+_HELD_FOR = timedelta(hours=1)
+"""An endpoint that catches up within this time causes no notice."""
+_NAMED = 20
+_BY_ENDPOINT = (
+    "The endpoint {!r} has not received their notifications. They are deleted when it has caught up, or is removed"
+)
+_BY_JOIN = (
+    "They are within the window of the join {!r}, which counts from the start of the pause if the join is paused. "
+    "To keep fewer documents, shorten or resume the join; otherwise raise keep_days"
+)
+_BY_OTHERS = "{:,} further endpoints or joins need them"
+_UNLIMITED = (
+    "Its documents used to be deleted after 30 days, and are now kept without a limit. To delete them as before, "
+    "give the stream keep_days: 30 in the settings"
+)
+
+
+def report_holders(store: Store, conditions: Conditions, limits: Limits, owed: Owed) -> None:
+    """After a complete run of retention, name the endpoints and joins that keep expired documents. It blocks."""
+    reported = {key.stream for key in conditions.all() if key.kind == _HELD}
+    for stream in {*limits.keep_days, *reported}:
+        texts = _holders(store, limits, owed, stream)
+        reporter = conditions.about(stream=stream)
+        for cause, text in texts.items():
+            reporter.begin(_HELD, text, cause=cause, after=_HELD_FOR)
+        for key in conditions.of("", stream):
+            if key.kind == _HELD and key.cause not in texts:
+                reporter.end(_HELD, cause=key.cause)
+
+
+def _holders(store: Store, limits: Limits, owed: Owed, stream: str) -> dict[str, str]:
+    """The texts about one stream, by cause."""
+    expiry = limits.expiry(stream)
+    if expiry is None or (first_arrival(store, stream) or expiry) >= expiry:
+        return {}
+    texts = {f"endpoint {name!r:.150}": _BY_ENDPOINT.format(name) for name in sorted(owed.holders.get(stream, ()))}
+    texts |= {f"join {name!r:.150}": _BY_JOIN.format(name) for name in sorted(limits.joins_past_expiry(stream))}
+    others = {"": _BY_OTHERS.format(len(texts) - _NAMED)} if len(texts) > _NAMED else {}
+    return dict(islice(texts.items(), _NAMED)) | others
+
+
+def report_upgrade(conditions: Conditions, population: LiveSubscriptions, now: datetime) -> None:
+    """At the first start after an upgrade, name the streams that have lost their default limit. It blocks."""
+    store = population.store
+    streams = population.streams.settings.streams
+    if not former_retention.is_unrecorded(store):
+        return
+    unstated = [name for name, stream in streams.items() if "keep_days" not in stream.model_fields_set]
+    for name in unstated:
+        conditions.about(stream=name).event("retention-off", _UNLIMITED)
+    conditions.save()
+    stated = {name: days for name, days in population.keep_days.items() if days is not None}
+    former_retention.record(store, stated | dict.fromkeys(unstated, former_retention.DEFAULT_DAYS), now)

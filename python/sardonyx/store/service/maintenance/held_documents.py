@@ -1,0 +1,51 @@
+"""Finds the expired documents that undelivered notifications need."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import sqlalchemy as sa
+
+from sardonyx.store import tables
+from sardonyx.store.service.maintenance.cascade import among
+from sardonyx.store.service.maintenance.owed import IS_OWED
+
+__all__ = ["holders_of", "witnesses"]
+
+_document = tables.document.c
+_notification = tables.notification.c
+_derived = tables.derived_document.c
+_IS_NAMED_IN_DETAILS = sa.and_(
+    _notification.document_id == _document.document_id,
+    _notification.details.is_not(None),
+    _notification.details.contains('"document":' + sa.cast(_document.number, sa.Text)),
+)
+_IS_OF_DERIVED = sa.and_(
+    _derived.document == _document.number,
+    _notification.document_id == _derived.document_id,
+    _notification.document.is_(None),
+)
+_WITNESS = sa.func.coalesce(
+    *(
+        sa.select(_notification.number).where(needs_it, IS_OWED).limit(1).correlate(tables.document).scalar_subquery()
+        for needs_it in (_notification.document == _document.number, _IS_NAMED_IN_DETAILS, _IS_OF_DERIVED)
+    )
+)
+
+
+def witnesses(connection: sa.Connection, chosen: sa.ColumnElement[bool]) -> dict[int, int | None]:
+    """For each chosen document, the number of one undelivered notification that needs it, or None.
+
+    A notification needs its document, the request of an absence, or the document with which a derived one is deleted.
+    """
+    return dict(connection.execute(sa.select(_document.number, _WITNESS).where(chosen)).all())
+
+
+def holders_of(connection: sa.Connection, held: Mapping[int, int]) -> list[tuple[str, int]]:
+    """The endpoints that hold documents, each with its last such notification. `held` has each document's witness."""
+    lasts = sa.select(_notification.endpoint, sa.func.max(_notification.number)).group_by(_notification.endpoint)
+    conditions = (
+        among(connection, _notification.document, list(held)),
+        among(connection, _notification.number, list(held.values())),
+    )
+    return [(name, last) for chosen in conditions for name, last in connection.execute(lasts.where(chosen, IS_OWED))]

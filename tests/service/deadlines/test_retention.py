@@ -1,0 +1,163 @@
+"""Retention spares the documents within the window of a join, and whatever an undelivered alarm needs."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from sardonyx import Document, Subscription
+from sardonyx.service.accounts import editing, endpoints
+from sardonyx.store import Delivery, completeness
+from sardonyx.store.migrations import former_retention
+from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, on_both, order, ship
+from tests.support.databases import sql
+
+LIMITED = {name: {"keep_days": 30} for name in ("shop", "depot")}
+
+
+def within(window):
+    return UNSHIPPED.replace("1 min", window)
+
+
+def publish(rig, *documents):
+    rig.publish(*(replace(document, timestamp=None) for document in documents))
+
+
+def wait(rig, days):
+    """Let days pass, and run retention."""
+    rig.clock.move(timedelta(days=days))
+    rig.run(rig.service.tidy())
+
+
+def stored(rig):
+    return sorted(row.document_id for row in rig.service.documents() if row.stream != "notices")
+
+
+def conditions(rig):
+    known = rig.service.stages.publishing.conditions.all()
+    return sorted((key.kind, key.stream, key.cause) for key in known if key.kind.startswith(("retention", "subscr")))
+
+
+def reported(rig):
+    """The requests of the alarms, after a document has shown the time."""
+    publish(rig, Document(f"tick {rig.clock.now()}", "<tick/>", "shop"), ship(rig.clock.now().timestamp(), 0))
+    rig.idle(3 * GRACE)
+    return [(row.document_id, row.details.uncertainty) for row in rig.told()]
+
+
+def paused_endpoint(rig):
+    rig.run(endpoints.put(rig.account, "desk", "http://127.0.0.1:9/"))
+    rig.run(endpoints.pause(rig.account, "desk"))
+    return Delivery(endpoint="desk")
+
+
+@pytest.fixture
+def rig(rig):
+    """Jumps of the clock count as downtime, after which deadlines would wait for the publishers' retries."""
+    rig.settings = {"publisher_retry_seconds": 0}
+    return rig
+
+
+@on_both
+@for_both_owners
+def test_open_orders_outlast_keep_days_and_an_edit(rig, tenant):
+    rig.start(streams=LIMITED | {"other": {"keep_days": 30}})
+    rig.become(tenant)
+    rig.subscribe(within("60 d"))
+    publish(rig, order(1), order(2), ship(1, 0), Document("x", "<x/>", "other"))
+    wait(rig, 31)
+    assert stored(rig) == ["o1", "o2", "s1"]
+    holder = f"join '{rig.account.scope.prefix}watch'"
+    assert conditions(rig) == [("retention-held", stream, holder) for stream in ("depot", "shop")]
+    rig.subscribe(within("50 d"))
+    wait(rig, 40)  # the deadline is overdue, but has not fired
+    assert stored(rig) == ["o1", "o2", "s1"]
+    assert reported(rig) == [("o2", None)]
+    wait(rig, 52)
+    assert (stored(rig), conditions(rig)) == ([], [])
+
+
+@for_both_owners
+def test_the_window_of_a_paused_join_counts_from_its_pause(rig, tenant):
+    rig.start(streams=LIMITED)
+    rig.become(tenant)
+    publish(rig, order("old"))
+    wait(rig, 20)
+    rig.subscribe(within("10 d"))
+    publish(rig, order(1), order(2))
+    editing.pause(rig.account, "watch")
+    publish(rig, ship(1, 0))
+    rig.stop()
+    rig.start()
+    wait(rig, 100)
+    assert stored(rig) == ["o1", "o2", "s1"]
+    editing.resume(rig.account, "watch")
+    assert reported(rig) == [("o2", None)]
+    assert "subscription-rebuilt" not in str(conditions(rig))
+
+
+@pytest.mark.parametrize(
+    ("queries", "kept"),
+    [
+        (["shop/order[id->a] FOLLOWED BY{a = b, INF} depot/ship[order->b]"], []),
+        (["shop/order[id->a] FOLLOWED BY{a = b, 40 d} shop/paid[order->b]"], ["o1"]),
+        (["/order[id->a] FOLLOWED BY{a = b, 40 d} /paid[order->b]"], ["o1", "s1"]),
+        (
+            [
+                "shop/order[id->a] FOLLOWED BY{a = b, 20 d} shop/paid[order->b] PUBLISH paid",
+                "paid//id->a FOLLOWED BY{a = b, 20 d} paid//order->b",
+            ],
+            ["o1"],
+        ),
+    ],
+    ids=["infinite", "one stream", "all streams", "chain"],
+)
+def test_a_finite_window_holds_the_streams_that_its_join_depends_on(rig, queries, kept):
+    rig.start(streams=LIMITED)
+    for number, query in enumerate(queries):
+        rig.subscribe(query, f"join {number}")
+    publish(rig, order(1), ship(1, 0))
+    wait(rig, 35)
+    assert stored(rig) == kept
+
+
+def test_an_order_that_only_an_endpoint_holds_gives_no_false_alarm_after_an_edit(rig):
+    rig.start(streams=LIMITED)
+    rig.account.register(Subscription("orders", "/order"), paused_endpoint(rig))
+    rig.subscribe()
+    publish(rig, order(1), ship(1, 0))
+    wait(rig, 31)
+    assert stored(rig) == ["o1"]
+    rig.subscribe(within("2 min"))
+    assert reported(rig) == []
+    assert conditions(rig) == [("retention-held", "shop", "endpoint 'desk'")]
+
+
+@on_both
+def test_an_undelivered_alarm_keeps_its_request(rig):
+    rig.start(streams=LIMITED)
+    rig.subscribe(wishes=paused_endpoint(rig))
+    rig.subscribe(name="polled")
+    publish(rig, order(1))
+    rig.idle(60 + 3 * GRACE)
+    assert rig.absent() == rig.absent("polled") == ["o1"]
+    wait(rig, 40)
+    assert (stored(rig), rig.absent(), rig.absent("polled")) == (["o1"], ["o1"], [])
+    rig.account.unregister("watch")
+    rig.run(endpoints.remove(rig.account, "desk"))
+    wait(rig, 0)
+    assert (stored(rig), rig.absent()) == ([], [])
+
+
+def test_a_stream_that_a_former_release_has_deleted_from_is_known_to_be_incomplete(rig):
+    rig.start()
+    publish(rig, order(1))
+    rig.clock.move(timedelta(days=50))
+    publish(rig, order(2), Document("x", "<x/>", "undeclared"))
+    rig.stop()
+    former = ("DELETE FROM document WHERE number = 1", "INSERT INTO sardonyx_retention (stream) VALUES ('')")
+    sql(rig.folder / "data" / "sardonyx.db", *former)
+    store = rig.start(streams={"shop": {}, "depot": {"keep_days": None}}).store
+    assert completeness.complete_since(store, None) == {"shop": rig.clock.now() - timedelta(days=30)}
+    assert conditions(rig) == [("retention-off", "shop", "")]
+    assert not former_retention.is_unrecorded(store)
