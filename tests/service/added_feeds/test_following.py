@@ -82,7 +82,7 @@ def test_an_address_is_added_to_a_stream_once(site, web):
 
 @pytest.mark.parametrize(("notify_backlog", "expected"), [(True, ["n2", "n3"]), (False, ["n3"])])
 def test_a_feed_that_is_added_again_repeats_nothing(site, web, notify_backlog, expected):
-    operator = plain(site, clock=SimulatedClock())
+    operator = plain(site, clock=SimulatedClock(), streams={"feeds": {"keep_days": 30}})
     web.put("/feed", news(1))
     source = add(operator, f"{web.url}/feed", notify_backlog=False)
     operator.ok("DELETE", f"/v1/sources/{source['id']}")

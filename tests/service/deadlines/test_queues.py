@@ -57,14 +57,14 @@ def catch_up(rig, *feeds):
     rig.idle(18 + GRACE, lambda: [feed.poll() for feed in feeds])
 
 
-def assert_as_if_sorted(rig, refused=()):
+def assert_as_if_sorted(rig):
     broker = Broker()
     broker.register_many([(rig.account.scope.prefix + name, query, "xscl") for name, query in QUERIES.items()])
     expected = broker.publish_many(sorted(ORDERS + SHIPS, key=lambda document: document.timestamp)).notifications
     told = rig.told() + rig.told("shipped")
     assert sorted(row.notification_id for row in told) == sorted(row.notification_id for row in expected)
     assert {row.details.uncertainty for row in rig.told()} == {None}
-    assert [letter.document_id for letter in rig.service.dead_letters()] == list(refused)
+    assert rig.service.dead_letters() == []
     assert (len(told), queued_bytes(rig)) == (40, 0)
 
 
@@ -99,6 +99,7 @@ def test_waiting_documents_outlast_retention_an_edit_and_a_failed_transaction(ri
     shop, depot = set_up(rig, "acme")
     shop.poll(*ORDERS, Document("broken", "<order>", "shop", at(1500)))
     rig.subscribe(SHIPPED.replace("1 min", "2 min"), "added")
+    assert [letter.document_id for letter in rig.service.dead_letters()] == ["broken"]
     retention.delete_old(rig.service.store, {"shop": 1}, rig.clock.now() + timedelta(days=2), {})
     assert 30 < len(kept := rig.service.documents(stream="shop")) < 40
     depot.poll(*SHIPS)
@@ -112,7 +113,7 @@ def test_waiting_documents_outlast_retention_an_edit_and_a_failed_transaction(ri
         patch.setattr(JoinQueues, "remove", fail)
         rig.idle(0)
     catch_up(rig, shop, depot)
-    assert_as_if_sorted(rig, refused=["broken"])
+    assert_as_if_sorted(rig)
     assert len(rig.told("added")) == len({document.document_id for document in kept} - set(UNANSWERED))
 
 
@@ -330,6 +331,7 @@ def test_retention_keeps_the_documents_since_the_last_snapshot_if_the_next_one_f
     rig.publish(ship(1, 5))
     with monkeypatch.context() as patch:
         patch.setattr(JoinMemory, "_save", fail)
+        patch.setattr(rig.service._maintenance, "_windows", lambda _now: [])  # the window would spare all three
         rig.run(rig.service._maintenance._delete_old(rig.clock.now() + timedelta(days=2), 60))
     assert [document.document_id for document in rig.service.documents()] == ["s1"]
     rig.crash()

@@ -20,7 +20,7 @@ def within(window):
 
 
 def publish(rig, *documents):
-    rig.publish(*(replace(document, timestamp=None) for document in documents))
+    rig.publish(*(replace(document, timestamp=None, arrival=rig.clock.now()) for document in documents))
 
 
 def wait(rig, days):
@@ -55,6 +55,7 @@ def paused_endpoint(rig):
 def rig(rig):
     """Jumps of the clock count as downtime, after which deadlines would wait for the publishers' retries."""
     rig.settings = {"publisher_retry_seconds": 0}
+    rig.clock.move(timedelta(hours=1))  # the store dates a registration by the machine's clock
     return rig
 
 

@@ -93,4 +93,4 @@ def test_the_deletion_of_undelivered_notifications_is_told(rig, service, is_kill
         rig.start()
     (notice,) = [notice for notice in rig.notices_after(minutes=2) if notice.get("kind") == "endpoint-loss"]
     text = "".join(notice.itertext())
-    assert notice.get("endpoint") == "gone" and "up to number 1." in text and "idle" not in text
+    assert notice.get("endpoint") == "gone" and "up to number 1 " in text and "idle" not in text

@@ -178,6 +178,7 @@ def test_the_owner_is_told_if_retention_has_deleted_what_the_window_needs(site, 
     change(site, "UPDATE subscription SET changed_at = datetime('now', '-3 days')")
     change(site, "UPDATE document SET received_at = datetime('now', '-2 days')")
     site.client.portal.call(site.service.tidy)
+    assert len(site.service.documents(stream="shop")) == (window == "5 d")
     operator.publish("shop", "new", ORDER)
     lose_snapshots(site)
     site.start(**settings)
@@ -185,7 +186,7 @@ def test_the_owner_is_told_if_retention_has_deleted_what_the_window_needs(site, 
     assert letters == [("join_state", "j")] * is_cut
     assert ("of the stream 'shop' from before" in caplog.text) == is_cut
     operator.publish("shop", "s", SHIP)
-    assert user.told("j") == ["s"] * (2 if window == "5 d" else 1)
+    assert user.told("j") == ["s"]
 
 
 def test_matches_in_the_second_of_a_joins_registration_are_counted(site):

@@ -236,12 +236,10 @@ class Replay:
         waiting = join_queue.unjoined(self._store, tenant)
         for logged in join_advances.after(self._store, edit.advance, 0, [tenant]):
             waiting.update(logged.advance.documents or ())
-        # A request that retention has spared for an endpoint may have lost its reply.
-        complete_since = completeness.complete_since(self._store, self._streams) if self._can_hold else {}
+        since = self._first_usable_arrival()
 
         def is_joined(stored: tuple[int, Document]) -> bool:
             number, document = stored
-            since = complete_since.get(document.stream or "")
             return number not in waiting and (since is None or (document.arrival or since) >= since)
 
         for step in self._history((first - 1, 0), (edit.document, edit.advance), is_past=True):
@@ -255,6 +253,14 @@ class Replay:
         self._frontiers.prepare(self._engines)
         while self._unbegun:
             self._register(self._unbegun.pop())
+
+    def _first_usable_arrival(self) -> datetime | None:
+        """An earlier request is overdue. Retention may have spared it for an endpoint, and deleted its reply."""
+        deleted = completeness.complete_since(self._store, self._streams) if self._can_hold else {}
+        if not deleted:
+            return None
+        end_us = min(row.paused_us for row in self.rebuilds) if self.is_resumed else to_microseconds(self._memory.now())
+        return min(max(deleted.values()), from_microseconds(max(end_us - self._reach_us, 0)))
 
     def _frontiers_of(self, stored: tuple[int, Document]) -> Frontiers | None:
         """The frontiers for a past document; None for the logged ones. A reply that once counted must count again."""
@@ -532,11 +538,12 @@ class Replay:
             outline = outline_of(self._engine.index, row.subscription_id)
             assert outline is not None
             needed_us = max(now_us - self._longest_us, row.began_us or -FOREVER_US)
-            gaps = [gap for gap in deleted if passed_us - self._longest_us < to_microseconds(gap.until)]
+            gaps = list(deleted)
             if (widened_us := self._widened_us[name]) > -FOREVER_US:
                 gaps += (Gap(stream, from_microseconds(widened_us), is_deleted=False) for stream in selective)
             gaps = sorted((gap for gap in gaps if needed_us < to_microseconds(gap.until)), key=attrgetter("until"))
-            self.gaps[name] = gaps
+            start_of_window = from_microseconds(max(passed_us - self._longest_us, 0))
+            self.gaps[name] = [gap for gap in gaps if not gap.is_deleted or start_of_window < gap.until]
             of_replies = (gap for gap in gaps if outline.reads_derived or outline.streams[-1] in (None, gap.stream))
             # The window of a late request may begin before the replay does.
             complete_us = max([start_us, *(to_microseconds(gap.until) for gap in of_replies)])

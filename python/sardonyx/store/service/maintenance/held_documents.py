@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -20,16 +21,22 @@ _IS_NAMED_IN_DETAILS = sa.and_(
     _notification.details.is_not(None),
     _notification.details.contains('"document":' + sa.cast(_document.number, sa.Text)),
 )
-_IS_OF_DERIVED = sa.and_(
-    _derived.document == _document.number,
-    _notification.document_id == _derived.document_id,
-    _notification.document.is_(None),
-)
+_IS_OF_DERIVED = (_notification.document_id == _derived.document_id) & _notification.document.is_(None)
+
+
+def _any_owed(chosen: sa.ColumnElement[bool]) -> sa.ScalarSelect[Any]:
+    """The number of a chosen undelivered notification. With a join, the planners might read all alarms."""
+    numbers = sa.select(_notification.number).where(chosen, IS_OWED).limit(1)
+    return numbers.correlate_except(tables.notification).scalar_subquery()
+
+
 _WITNESS = sa.func.coalesce(
-    *(
-        sa.select(_notification.number).where(needs_it, IS_OWED).limit(1).correlate(tables.document).scalar_subquery()
-        for needs_it in (_notification.document == _document.number, _IS_NAMED_IN_DETAILS, _IS_OF_DERIVED)
-    )
+    _any_owed(_notification.document == _document.number),
+    _any_owed(_IS_NAMED_IN_DETAILS),
+    sa.select(sa.func.max(_any_owed(_IS_OF_DERIVED)))
+    .where(_derived.document == _document.number)
+    .correlate(tables.document)
+    .scalar_subquery(),
 )
 
 
