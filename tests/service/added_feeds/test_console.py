@@ -25,7 +25,10 @@ def test_one_form_finds_previews_and_adds_a_feed(site, web):
     page = post(operator, url=web.url, choice=f"{web.url}/b", do="preview")
     assert re.search(r'/b" checked.*Format: RSS feeds · 1 entry · into the stream feeds.*Story 1', page, re.DOTALL)
     assert operator.get("/v1/sources") == []
-    assert re.search("Added News.*Next: ", post(operator, url=web.url, choice=f"{web.url}/b"), re.DOTALL)
+    assert "deletes its documents after 30 days" in page
+    assert re.search(
+        "Added News.*deletes them after 30 days.*Next: ", post(operator, url=web.url, choice=f"{web.url}/b"), re.DOTALL
+    )
     (source,) = operator.get("/v1/sources")
     assert (polled(operator, source)["withheld_count"], source["notify_backlog"]) == (1, False)
     assert "Stored without notifying: 1 old document" in operator.get("/sources")
@@ -39,6 +42,12 @@ def test_a_file_is_imported(site, web):
     text = f"<opml><outline text='Café' xmlUrl='{web.url}'/>\n<outline text='Old' xmlUrl='x y'/></opml>"
     page = operator.ask("POST", "/sources/import", files={"file": ("a.opml", text.encode("utf-16"))}).text
     assert re.search(r"Added 1 feed, refused 1\..*Line 2, Old: .*Café", page, re.DOTALL)
+    web.put("/api", news(1))
+    operator.ok("POST", "/v1/sources", {"url": f"{web.url}/api", "stream": "by the API"})
+    assert {name: stream.keep_days for name, stream in site.service.streams.items()} == {
+        "feeds": 30,
+        "by the API": None,
+    }
     assert "choose an OPML file" in post(operator, "/sources/import", 422)
 
 

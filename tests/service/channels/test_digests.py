@@ -153,6 +153,7 @@ def test_a_tenants_long_backlog_is_one_mail_with_a_link(site, settings, mailbox)
 def test_the_link_shows_the_rest_and_nothing_else(request, tmp_path, settings, mailbox, store):  # noqa: F811
     settings["store"] = request.getfixturevalue("store_database") if store == "postgresql" else None
     settings["channels"]["mail"]["message_bytes"] = 12_000
+    settings["streams"]["alerts"]["keep_days"] = 30
     clock = SimulatedClock()
 
     async def run():

@@ -310,6 +310,7 @@ def test_the_first_poll_of_a_second_address_swallows_no_news(tmp_path):
 
 def test_a_dated_entry_that_returns_after_retention_is_not_published_again(tmp_path):
     async def test(service, reader, site):
+        service.stages.publishing.population.keep_days["s"] = 30
         both = [post("dated", 3), post("undated", None)]
         for entries in (both, [], [], both):
             site.put("/feed", rss(*entries))

@@ -26,6 +26,7 @@ from tests.service.deadlines.conftest import (
     ship,
     without_lateness,
 )
+from tests.support.expired import expire
 
 
 def execute(rig, statement):
@@ -60,7 +61,7 @@ def test_an_absence_fires_after_its_window_and_the_grace(rig, tenant):
 @without_lateness
 @for_both_owners
 def test_a_total_and_what_it_publishes(rig, tenant):
-    rig.start()
+    rig.start(streams={"shop": {"keep_days": 30}})
     rig.become(tenant)
     rig.subscribe(f"{SPENT} PUBLISH spent")
     rig.account.register(Subscription("large", "/result[total > 1100]", stream="spent"))
@@ -160,11 +161,13 @@ def test_the_derived_stream_of_a_tenant_does_not_lead_to_a_document_of_the_opera
 @without_lateness
 @on_both
 def test_a_notification_outlives_its_document(rig):
-    rig.start(streams={"shop": {"keep_days": 0.0001}})
+    rig.start()
     rig.subscribe()
     rig.publish(order(1), order(2, 40))
     rig.idle(21 + GRACE)
-    rig.run(rig.service.tidy())
+    rig.service.stages.joins.save()
+    for name in ("o1", "o2"):
+        expire(rig.service.store, "shop", name)
     assert rig.service.documents() == []
     rig.crash()
     rig.start()

@@ -7,8 +7,9 @@ import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.service.accounts import editing, endpoints
-from sardonyx.store import Delivery, completeness
+from sardonyx.store import Delivery, completeness, tables
 from sardonyx.store.migrations import former_retention
+from tests.service.conftest import stop_jobs
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, on_both, order, ship
 from tests.support.databases import sql
 
@@ -17,6 +18,12 @@ LIMITED = {name: {"keep_days": 30} for name in ("shop", "depot")}
 
 def within(window):
     return UNSHIPPED.replace("1 min", window)
+
+
+def backdate(rig, column):
+    """The store dates registrations and notifications by the machine's clock."""
+    with rig.service.store.writing() as connection:
+        connection.execute(column.table.update().values({column: rig.clock.now()}))
 
 
 def publish(rig, *documents):
@@ -52,10 +59,11 @@ def paused_endpoint(rig):
 
 
 @pytest.fixture
-def rig(rig):
-    """Jumps of the clock count as downtime, after which deadlines would wait for the publishers' retries."""
+def rig(rig, monkeypatch):
+    """A year ago. Jumps of the clock count as downtime, after which deadlines would wait for publishers' retries."""
+    stop_jobs(monkeypatch, "retention")
     rig.settings = {"publisher_retry_seconds": 0}
-    rig.clock.move(timedelta(hours=1))  # the store dates a registration by the machine's clock
+    rig.clock.move(timedelta(days=-365))
     return rig
 
 
@@ -65,6 +73,7 @@ def test_open_orders_outlast_keep_days_and_an_edit(rig, tenant):
     rig.start(streams=LIMITED | {"other": {"keep_days": 30}})
     rig.become(tenant)
     rig.subscribe(within("60 d"))
+    backdate(rig, tables.subscription.c.changed_at)
     publish(rig, order(1), order(2), ship(1, 0), Document("x", "<x/>", "other"))
     wait(rig, 31)
     assert stored(rig) == ["o1", "o2", "s1"]
@@ -85,6 +94,7 @@ def test_the_window_of_a_paused_join_counts_from_its_pause(rig, tenant):
     publish(rig, order("old"))
     wait(rig, 20)
     rig.subscribe(within("10 d"))
+    backdate(rig, tables.subscription.c.changed_at)
     publish(rig, order(1), order(2))
     editing.pause(rig.account, "watch")
     publish(rig, ship(1, 0))
@@ -126,6 +136,7 @@ def test_an_order_that_only_an_endpoint_holds_gives_no_false_alarm_after_an_edit
     rig.start(streams=LIMITED)
     rig.account.register(Subscription("orders", "/order"), paused_endpoint(rig))
     rig.subscribe()
+    backdate(rig, tables.subscription.c.changed_at)
     publish(rig, order(1), ship(1, 0))
     wait(rig, 31)
     assert stored(rig) == ["o1"]
@@ -142,6 +153,7 @@ def test_an_undelivered_alarm_keeps_its_request(rig):
     publish(rig, order(1))
     rig.idle(60 + 3 * GRACE)
     assert rig.absent() == rig.absent("polled") == ["o1"]
+    backdate(rig, tables.notification.c.notified_at)
     wait(rig, 40)
     assert (stored(rig), rig.absent(), rig.absent("polled")) == (["o1"], ["o1"], [])
     rig.account.unregister("watch")

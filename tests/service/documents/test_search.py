@@ -89,7 +89,8 @@ def test_a_search_that_stops_early_says_so_and_can_go_on(site, monkeypatch):
 
 @on_both
 def test_documents_that_are_not_stored_are_accounted_for(site):
-    user = site.start(clock := SimulatedClock(), streams=STREAMS)
+    streams = STREAMS | {"bills": STREAMS["bills"] | {"keep_days": 30}}
+    user = site.start(clock := SimulatedClock(), streams=streams)
     reader, stranger = site.tenant("acme", ["bills"]), site.tenant("other")
     user.publish("bills", "a", invoice("R-1"))
     upload(user, invoice("R-2"))
