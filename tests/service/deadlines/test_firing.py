@@ -165,9 +165,9 @@ def test_a_notification_outlives_its_document(rig):
     rig.subscribe()
     rig.publish(order(1), order(2, 40))
     rig.idle(21 + GRACE)
-    rig.service.stages.joins.save()
     for name in ("o1", "o2"):
         expire(rig.service.store, "shop", name)
+    rig.run(rig.service.tidy())
     assert rig.service.documents() == []
     rig.crash()
     rig.start()

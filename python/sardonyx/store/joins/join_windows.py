@@ -23,7 +23,6 @@ from sardonyx.store.contents import select_among
 from sardonyx.store.db.database import Database
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.status import IS_PAUSED
-from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.tabular import FIELDS
 
@@ -86,7 +85,8 @@ class JoinWindows:
         with self._store.reading() as connection:
             joins = connection.execute(_JOINS).all()
             shapes = self._shapes_of(connection, joins)
-            readable = {f"@{tenant.tenant_id}:": tenant.streams for tenant in Holdings(connection).tenants()}
+            tenants = connection.execute(sa.select(tables.tenant.c.tenant_id, tables.tenant.c.streams))
+            readable = {f"@{tenant_id}:": json.loads(streams) for tenant_id, streams in tenants}
         publishers = defaultdict[tuple[str, str | None], set[_Shape]](set)
         for join, shape in zip(joins, shapes, strict=True):
             if shape.published:

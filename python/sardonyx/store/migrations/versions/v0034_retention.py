@@ -9,6 +9,10 @@ revision = "0034"
 down_revision = "0033"
 
 _NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
+_INDEXES = {
+    "sardonyx_notification_detached": ["document", "number"],
+    "sardonyx_notification_detached_id": ["document_id", "document"],
+}
 
 
 def upgrade() -> None:
@@ -16,9 +20,9 @@ def upgrade() -> None:
     connection = op.get_bind()
     if connection.dialect.name == "postgresql":
         op.execute("SET LOCAL statement_timeout = 0")  # the indexes take as long as the store is large
-    where = dict.fromkeys(("sqlite_where", "postgresql_where"), sa.text("document IS NULL"))
-    op.create_index("sardonyx_notification_detached", "notification", ["document", "number"], **where)
-    op.create_index("sardonyx_notification_detached_id", "notification", ["document_id", "document"], **where)
+    is_detached = sa.text("document IS NULL")
+    for name, columns in _INDEXES.items():
+        op.create_index(name, "notification", columns, sqlite_where=is_detached, postgresql_where=is_detached)
     table = op.create_table(
         "sardonyx_retention",
         sa.Column("stream", sa.Text),

@@ -83,7 +83,8 @@ class _Backlog:
 
     def sizes(self, after: int, last: int) -> dict[int, int]:
         """The bytes of each notification, in order. An expired document counts for the last one that needs it."""
-        asked = sa.select(*_notification["number", "document", "details"], _SIZE).order_by(_notification.number)
+        asked = sa.select(_notification.number, _notification.document, _notification.details, _SIZE)
+        asked = asked.order_by(_notification.number)
         sizes: dict[int, int] = {}
         last_readers: dict[int | None, int] = {}
         with self._batches.reading() as connection:

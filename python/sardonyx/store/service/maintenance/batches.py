@@ -99,9 +99,9 @@ class Batches:
         """Delete about `rows` documents. Their sizes are read one by one only if they need several transactions."""
         as_json = sa.func.json_group_array if self._is_sqlite else sa.func.json_agg
         summary = sa.select(sa.cast(as_json(_document.number), sa.Text), sa.func.sum(_own_size(tables.document)))
-        summary = summary.add_columns(sa.func.max(_document.received_at))
+        dated = summary.add_columns(sa.func.max(_document.received_at))
         with self.reading() as connection:
-            listed, size, newest = connection.execute(summary.where(chosen)).one()
+            listed, size, newest = connection.execute(dated.where(chosen)).one()
             if not size:
                 return
             numbers = json.loads(listed)

@@ -219,7 +219,7 @@ class _Documents:
         """Delete the expired documents from `first` to `last`. If only owed ones are left, remember the range."""
         owed = self.owed
         expired = (_document.stream == stream) & (_document.received_at < before)
-        chosen = [expired, _document.number.between(first, last)]
+        chosen: list[sa.ColumnElement[bool]] = [expired, _document.number.between(first, last)]
         held: dict[int, int] = {}
         if owed.oldest:
             with self.batches.reading() as connection:
