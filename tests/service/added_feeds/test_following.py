@@ -101,7 +101,8 @@ def test_a_stream_that_was_there_before_keeps_its_documents(site, web):
     operator = plain(site, clock=SimulatedClock())
     operator.publish("old", "first", "<a/>")
     web.put("/feed", news(1))
-    add(operator, f"{web.url}/feed", stream="old")
+    assert operator.ask("POST", "/sources", data={"url": f"{web.url}/feed", "stream": "old"}).status_code == 200
+    polled(operator, operator.get("/v1/sources")[0])
     site.service.clock.move(timedelta(days=40))
     site.client.portal.call(site.service.tidy)
     assert len(operator.get("/v1/documents")) == 2

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from functools import cache, partial
+from itertools import batched
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -28,6 +29,7 @@ from sardonyx.subscriptions.tabular import FIELDS
 
 __all__ = ["JoinWindow", "JoinWindows"]
 
+_COMPILED_TOGETHER = 200
 _subscription = tables.subscription.c
 _rebuild = tables.join_rebuild.c
 _document = tables.document.c
@@ -62,9 +64,9 @@ class JoinWindow(NamedTuple):
 class _Shape(NamedTuple):
     """The facts of a query that decide its window. None in `reads` stands for every stream."""
 
-    reads: frozenset[str | None] = frozenset()
-    published: str | None = None
-    reach_us: int = 0
+    reads: frozenset[str | None]
+    published: str | None
+    reach_us: int
 
 
 type _Publishers = Mapping[tuple[str, str | None], Collection[_Shape]]
@@ -103,7 +105,8 @@ class JoinWindows:
             owner = _owner(join)
             streams, length_us = origins(owner, shape)
             if join.former is not None:  # the replay after an edit runs the former query too
-                former_us = origins(owner, _shape_of(json.loads(join.former), owner))[1]
+                (former,) = _compile([_fields(json.loads(join.former), owner)]).values()
+                former_us = origins(owner, former)[1]
                 length_us = max(length_us, former_us) if former_us < FOREVER_US else length_us
             window = JoinWindow(join.subscription_id, streams, shape.published and owner + shape.published)
             end_us = _end_us(join, running_end_us(owner, streams))
@@ -119,9 +122,12 @@ class JoinWindows:
         keys = [(join.number, join.version) for join in joins]
         self._shapes = {key: self._shapes[key] for key in keys if key in self._shapes}
         distinct = {shape: shape for shape in self._shapes.values()}
-        for row in select_among(connection, _QUERIES, {key[0] for key in keys if key not in self._shapes}):
-            shape = _shape_of({name: getattr(row, name) for name in FIELDS}, _owner(row))
-            self._shapes[row.number, row.version] = distinct.setdefault(shape, shape)
+        unknown = select_among(connection, _QUERIES, {key[0] for key in keys if key not in self._shapes})
+        for rows in batched(unknown, _COMPILED_TOGETHER, strict=False):
+            shapes = _compile([_fields(row._asdict(), _owner(row)) for row in rows])
+            for row in rows:
+                shape = shapes[row.subscription_id]
+                self._shapes[row.number, row.version] = distinct.setdefault(shape, shape)
         return [self._shapes[key] for key in keys]
 
     def _margin_us(self, streams: Collection[str] | None) -> int:
@@ -150,14 +156,23 @@ def _owner(join: Any) -> str:
     return prefix_in(join.subscription_id) if join.is_isolated else ""
 
 
-def _shape_of(fields: Mapping[str, Any], owner: str) -> _Shape:
-    index = _core.Index()
-    name = fields["subscription_id"]
-    row = {**fields, "stream": fields["stream"] and fields["stream"].removeprefix(owner)}
-    index.register(pa.Table.from_pylist([row], tabular.SCHEMA), stored=True)
-    if (outline := outline_of(index, name)) is None:
-        return _Shape()
-    return _Shape(frozenset(outline.streams), index.published_stream(name), reach_us(index, name))
+def _fields(row: Mapping[str, Any], owner: str) -> dict[str, Any]:
+    """The `FIELDS` of a stored join, as its owner's engine has them."""
+    return {name: row.get(name) for name in FIELDS} | {"stream": row["stream"] and row["stream"].removeprefix(owner)}
+
+
+def _compile(joins: Sequence[Mapping[str, Any]]) -> dict[str, _Shape]:
+    """The shapes by id. A join that may publish gets an index to itself, since owners can share a stream's name."""
+    publishing = [[join] for join in joins if "publish" in join["query"].lower()]
+    shapes = {}
+    for group in filter(None, [*publishing, [join for join in joins if "publish" not in join["query"].lower()]]):
+        index = _core.Index()
+        index.register(pa.Table.from_pylist(group, tabular.SCHEMA), stored=True)
+        for name in (join["subscription_id"] for join in group):
+            outline = outline_of(index, name)
+            reads = frozenset(() if outline is None else outline.streams)
+            shapes[name] = _Shape(reads, index.published_stream(name), reach_us(index, name))
+    return shapes
 
 
 def _origins(
