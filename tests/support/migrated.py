@@ -20,6 +20,9 @@ migrate = schema._upgrade
 BACK_TO_0031 = (
     "ALTER TABLE notification DROP COLUMN issued_id",
     "ALTER TABLE store DROP COLUMN without_stream_up_to",
+    "DROP INDEX sardonyx_notification_detached",
+    "DROP INDEX sardonyx_notification_detached_id",
+    "DROP TABLE sardonyx_retention",
     "ALTER TABLE document DROP COLUMN is_stamped",
     "ALTER TABLE document DROP COLUMN time_form",
     "DROP TABLE sardonyx_join_period",

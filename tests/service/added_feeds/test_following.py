@@ -82,7 +82,7 @@ def test_an_address_is_added_to_a_stream_once(site, web):
 
 @pytest.mark.parametrize(("notify_backlog", "expected"), [(True, ["n2", "n3"]), (False, ["n3"])])
 def test_a_feed_that_is_added_again_repeats_nothing(site, web, notify_backlog, expected):
-    operator = plain(site, clock=SimulatedClock())
+    operator = plain(site, clock=SimulatedClock(), streams={"feeds": {"keep_days": 30}})
     web.put("/feed", news(1))
     source = add(operator, f"{web.url}/feed", notify_backlog=False)
     operator.ok("DELETE", f"/v1/sources/{source['id']}")
@@ -101,7 +101,8 @@ def test_a_stream_that_was_there_before_keeps_its_documents(site, web):
     operator = plain(site, clock=SimulatedClock())
     operator.publish("old", "first", "<a/>")
     web.put("/feed", news(1))
-    add(operator, f"{web.url}/feed", stream="old")
+    assert operator.ask("POST", "/sources", data={"url": f"{web.url}/feed", "stream": "old"}).status_code == 200
+    polled(operator, operator.get("/v1/sources")[0])
     site.service.clock.move(timedelta(days=40))
     site.client.portal.call(site.service.tidy)
     assert len(operator.get("/v1/documents")) == 2
