@@ -214,7 +214,6 @@ def test_publishing_continues_from_the_offsets_that_spark_left_in_the_store(
     backup = lzma.decompress((fixture / "postgresql.sql.xz").read_bytes()).decode()
     sql(database, backup.replace(spark_offsets.TOPIC_ID, spark_offsets.create_topic(admin)))
     assert sql(database, f"SELECT * FROM {spark_offsets.SCHEMA}.sardonyx_version") == [(migration,)]
-    sql(database, f"UPDATE {spark_offsets.SCHEMA}.dead_letter SET refused_at = now()")  # they are kept for 30 days
     for turn in range(3):
         spark_offsets.send(admin, turn, prefix="repeated-")
     found = asyncio.run(spark_offsets.resume(admin, spark_offsets.settings_of(admin, database, tmp_path, runs_on)))
