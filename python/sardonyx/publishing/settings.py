@@ -27,7 +27,12 @@ class StreamRules(Settings, frozen=True):
     """A stream: the format of its documents, and how they are published and kept."""
 
     profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
-    keep_days: float | None = Field(default=30, gt=0, description="Retention of documents, in days. `null`: unlimited.")
+    keep_days: float | None = Field(
+        default=None,
+        gt=0,
+        description="Retention of its documents, alarms and dead letters, in days. Undelivered notifications and the "
+        "documents within a join's window stay longer. `null`: unlimited.",
+    )
     clock: Literal["document", "arrival"] | None = Field(
         default=None,
         description="The time of its documents in joins. `document`: the timestamp that a document or its message "
