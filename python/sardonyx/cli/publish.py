@@ -8,6 +8,7 @@ import os
 import queue
 import re
 import secrets
+import stat
 import sys
 import threading
 import time
@@ -25,6 +26,7 @@ from sardonyx.cli.service_client import Line, ServiceClient, line_of
 from sardonyx.errors import DocumentError
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.file_keys import file_key
 from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.rows import RowName, holds_many, read_lines, read_runs
@@ -61,9 +63,9 @@ _LOOPBACK = re.compile(r"https?://(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$)")
 )  # fmt: skip
 @click.option(
     "--ids", type=click.Choice(["content", "names", "unique"]), default="content", show_default=True,
-    help="The id of a document that has none. content: the id that the stream's profile finds, or else a hash, so "
-    "equal documents are duplicates, unless the stream has the setting `events`. names: the name of its file, member "
-    "and record. unique: a new id each time.",
+    help="The id of a document that has none. content: the id that the stream's profile finds, or else a hash of the "
+    "document and its position in this version of its file. names: the name of its file, member and record. unique: a "
+    "new id each time.",
 )  # fmt: skip
 @click.option("--batch-size", type=click.IntRange(1), default=500, show_default=True, help="Documents in a request.")
 @click.option(
@@ -87,7 +89,7 @@ def publish(
     """Send documents to a running service, in their order.
 
     FILES are files, folders or patterns, as for `sardonyx match`; without any, standard input is read. A request that
-    fails is sent again, and the service drops what it already has.
+    fails is sent again. The service drops what it already has, also if the command is run again on unchanged files.
 
     \b
     Examples:
@@ -178,18 +180,31 @@ def _lines(
             documents = reader.documents(_standard_input(), name, stream, common.warn)
         else:
             documents = read_file(name, stream, reader)
-        for each in repairer.documents(documents):
+        key_of_file = _key_of_file(name)
+        for position, each in enumerate(repairer.documents(documents)):
             if isinstance(each, DeadLetter):
                 yield each
                 continue
             place = own = each.document_id
             if not are_rows or isinstance(place, RowName):
                 own = {"content": "", "names": place, "unique": f"{run}-{next(numbers)}"}[ids]
+            key = None if own or key_of_file is None else f"{key_of_file}{position}"
             try:
-                yield line_of(replace(each, document_id=own), place)
+                yield line_of(replace(each, document_id=own), place, key)
             except DocumentError as error:
                 repairer.advise(error, each.payload)
                 yield replace(DeadLetter.of(error), document_id=place)
+
+
+def _key_of_file(name: str) -> str | None:
+    """None for a pipe, which cannot be read again."""
+    try:
+        status = os.fstat(sys.stdin.fileno()) if name == "-" else os.stat(name)
+    except OSError:  # reading reports it
+        return None
+    if not stat.S_ISREG(status.st_mode):
+        return None
+    return file_key(f"inode {status.st_ino}" if name == "-" else os.path.realpath(name), status)
 
 
 def _standard_input() -> IO[bytes]:

@@ -42,14 +42,15 @@ class Line(NamedTuple):
     text: bytes
 
 
-def line_of(document: Document, place: str) -> Line:
-    """Raises `DocumentError` if the payload cannot be decoded."""
+def line_of(document: Document, place: str, idempotency_key: str | None = None) -> Line:
+    """The key is for a document without an id. Raises `DocumentError` if the payload cannot be decoded."""
     payload = untrimmed(document.payload)  # the service hashes what it gets
     if isinstance(payload, bytes):
         text = decode(payload)
         payload = f"\ufeff{text}" if payload.startswith(b"\xef\xbb\xbf") else text  # UTF-8 is stored as it was
     moment = document.timestamp and as_text(document.timestamp)
-    fields = {"payload": payload, "document_id": document.document_id or None, "timestamp": moment}
+    identity = {"idempotency_key": idempotency_key} if idempotency_key else {"document_id": document.document_id or None}
+    fields = {"payload": payload, **identity, "timestamp": moment}
     return Line(document.stream or "", place, json.dumps(fields, ensure_ascii=False).encode(errors="backslashreplace"))
 
 

@@ -24,6 +24,7 @@ __all__ = [
     "PART",
     "QUEUES",
     "SERVICE",
+    "KafkaKey",
     "Message",
     "MessageReader",
     "Reading",
@@ -57,7 +58,7 @@ class _Fields(NamedTuple):
     payload: bytes | str | None
     """The XML, which may be compressed, an archive, a dump of records, or an envelope of the stream's profile."""
     name: str = ""
-    """Its place in the source, which is the same if it is delivered again. By default a hash of the payload."""
+    """Its place in the source, which is the same if it is delivered again. By default a new name."""
     document_id: str | None = None
     """The id that the publisher gave it."""
     timestamp: datetime | None = None
@@ -75,6 +76,13 @@ class _Fields(NamedTuple):
     """For a sender that may repeat a message under another `name`: what the repeats have in common. It is no id."""
 
 
+class KafkaKey(NamedTuple):
+    """The key of a record, as the id that it was up to release 0.7.0, and the time of that record."""
+
+    text: str
+    sent: datetime
+
+
 class Message(_Fields):
     """A payload, and what its source knows about it. A named tuple, which must not be changed.
 
@@ -89,8 +97,8 @@ class Message(_Fields):
     """The media type that the sender gave. Its `charset` is applied as it is over HTTP."""
     content_encoding: str | None = None
     """Such as `deflate`. gzip, bzip2, xz and zstd are recognised without it."""
-    is_known_by_content: bool = False
-    """Whether only content tells it from another event. The service sets this, to report a loss to a join."""
+    former_key: KafkaKey | None = None
+    """The id under which an earlier release may have stored it."""
     partition: int | None = None
     """Which of its source's `partitions` it comes from."""
 
@@ -98,14 +106,14 @@ class Message(_Fields):
         cls, payload: bytes | str | None, name: str = "", document_id: str | None = None,
         timestamp: datetime | None = None, stream: str | None = None, since: int = 0, fault: DeadLetter | None = None,
         place: str = "", idempotency_key: str | None = None, *, content_type: str | None = None,
-        content_encoding: str | None = None, is_known_by_content: bool = False, partition: int | None = None,
+        content_encoding: str | None = None, former_key: KafkaKey | None = None, partition: int | None = None,
     ) -> Self:  # fmt: skip
         """Raises nothing: a `MessageBatch` checks the types."""
         fields = (payload, name, document_id, timestamp, stream, since, fault, place, idempotency_key)
         message = tuple.__new__(cls, fields)
-        if content_type or content_encoding or is_known_by_content:
+        if content_type or content_encoding or former_key:
             message.content_type, message.content_encoding = content_type, content_encoding
-            message.is_known_by_content = is_known_by_content
+            message.former_key = former_key
         if partition is not None:
             message.partition = partition
         return message
@@ -129,18 +137,18 @@ class MessageReader:
     """The options are the differences between the ways in; the defaults are the service's for Kafka. Thread-safe.
 
     >>> message = MessageReader().read(b"<a/>", {"stream": "alerts"}, "all-0-7", key=b"m1").message
-    >>> message.document_id, message.stream
-    ('m1', 'alerts')
+    >>> message.name, message.document_id, message.stream
+    ('all-0-7', None, 'alerts')
     """
 
     stream: str | None = None
     """The stream of a message that names none."""
     dated_streams: Collection[str] = ()
     """The streams whose documents state their own time, to which the time of the transport yields."""
-    event_streams: Collection[str] = ()
-    """The streams in which equal messages are separate events. There a key, which may name a sensor, is no id."""
-    key_is_id: bool = True
-    """Whether the key is the id of a message without the header `document-id`."""
+    keyed_streams: Collection[str] = ()
+    """The streams in which the key is an id, even without `key_is_id`."""
+    key_is_id: bool = False
+    """Whether the key is the id of a message without the header `document-id`. A key may also name a sensor."""
     escapes_ids: bool = True
     """Whether an id that the store cannot hold is rewritten. Sites store nothing, and have issued such ids."""
     obeys_stream: bool = True
@@ -154,6 +162,8 @@ class MessageReader:
     on the time to recognise a redelivery."""
     time_zone: str | Mapping[str, str] | None = None
     """`JoinSettings.time_zone`, for a header `timestamp` without a zone."""
+    former_keys_until: datetime | None = None
+    """The messages that were sent before this time get their `former_key`."""
 
     def read(
         self, body: bytes | str | None, headers: Mapping[str, str], name: str, *, key: bytes | None = None,
@@ -187,11 +197,13 @@ class MessageReader:
         if is_by_arrival or (is_of_transport and (stream or self.stream) in self.dated_streams):
             timestamp = None
 
-        document_id, is_by_key = headers.get("document-id"), False
+        document_id = headers.get("document-id")
+        former_key = None
         if document_id is None and key:
-            is_by_key = self.key_is_id and (stream or self.stream) not in self.event_streams
-            if is_by_key or SERVICE in headers:
+            if self.key_is_id or SERVICE in headers or (stream or self.stream) in self.keyed_streams:
                 document_id = key.decode("utf-8", "backslashreplace")
+            elif self.former_keys_until is not None and sent is not None and sent < self.former_keys_until:
+                former_key = KafkaKey(_storable(key.decode("utf-8", "backslashreplace")), sent)
         if self.escapes_ids:
             name, document_id = _escaped(name), document_id and _storable(document_id)
 
@@ -200,7 +212,7 @@ class MessageReader:
         message = Message(
             body, name, document_id, timestamp, stream, 0, fault, place, retry_key,
             content_type=headers.get("content-type"), content_encoding=headers.get("content-encoding"),
-            is_known_by_content=is_by_key,
+            former_key=former_key,
         )  # fmt: skip
         return Reading(with_suffix(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
 
@@ -228,8 +240,10 @@ def with_suffix(whole: Message, suffix: str) -> Message:
     if not suffix:
         return whole
     # With `since` 0, the unchanged members and records of a changed file are duplicates.
-    name, retry_key = (whole.document_id or whole.name) + suffix, whole.idempotency_key
-    return whole._replace(name=name, document_id=None, since=0, idempotency_key=retry_key and retry_key + suffix)
+    name = (whole.document_id or whole.name) + suffix
+    retry_key = whole.idempotency_key and whole.idempotency_key + suffix
+    former_key = whole.former_key and whole.former_key._replace(text=whole.former_key.text + suffix)
+    return whole._replace(name=name, document_id=None, since=0, idempotency_key=retry_key, former_key=former_key)
 
 
 def _time(headers: Mapping[str, str], name: str, unreadable: list[DeadLetter]) -> datetime | None:

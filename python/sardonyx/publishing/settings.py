@@ -39,10 +39,10 @@ class StreamRules(Settings, frozen=True):
         "brings, if any. `arrival`: always the time at which the service takes it. `null`: `arrival` if its profile "
         "has business dates, as `ubl` and `camt` do, unless it has `timestamps` or joins already follow its dates.",
     )
-    events: bool | None = Field(
-        default=None,
-        description="Whether equal messages are separate events. A retry then needs an id or an idempotency key. "
-        "`null`: no, and a dead letter says when a join may have lost an event.",
+    events: bool = Field(
+        default=True,
+        description="Whether equal messages are separate events. `false`: a document without an id is a duplicate if "
+        "the stream has an equal one, and the key of a Kafka record is its id.",
     )
     unwrap: bool | None = Field(
         default=None,
@@ -105,9 +105,9 @@ class PublishingSettings(Settings, frozen=True):
         return {name: stream.keep_days for name, stream in self.streams.items()}
 
     @property
-    def event_streams(self) -> frozenset[str]:
-        """The streams in which equal messages are separate events."""
-        return frozenset(name for name, stream in self.streams.items() if stream.events)
+    def streams_without_events(self) -> frozenset[str]:
+        """The streams with `events: false`."""
+        return frozenset(name for name, stream in self.streams.items() if not stream.events)
 
     def stream(self, name: str | None) -> StreamRules:
         """The settings of a stream; the default ones for a stream that has none."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from functools import cache
 from typing import Any
 
@@ -178,19 +178,11 @@ def set_followed(store: Store, is_followed: Callable[[str, str], bool], now: dat
     return ended
 
 
-def quarantine_all(store: Store, refused: Iterable[tuple[Document, DeadLetter, Origin]]) -> None:
-    """Write dead letters that keep their documents; each once, however often it comes."""
-    with store.writing() as connection:
-        for each in refused:
-            quarantine(connection, *each)
-
-
-def last_refusal(store: Store, stream: str | None, kind: str, words: str) -> datetime | None:
-    """The time of a stream's newest dead letter of a kind whose message has some words."""
-    newest = sa.select(sa.func.max(dead_letter.c.refused_at)).filter_by(kind=kind, stream=stream or "")
+def content_ids_until(store: Store) -> datetime | None:
+    """When the store was upgraded from a release that took equal content for a duplicate; None if it was empty."""
     with store.reading() as connection:
-        found: datetime | None = connection.scalar(newest.where(dead_letter.c.message.contains(words)))
-    return found
+        mark = _marks(connection, {"name": "upgrade:ids", "in_stream": ""}).get("")
+    return None if mark is None else datetime.fromtimestamp(float(mark), UTC)
 
 
 def date_letters(connection: sa.Connection, times: Mapping[int, datetime]) -> None:

@@ -16,7 +16,6 @@ from sardonyx._core import concatenated, content_ids
 from sardonyx.inputs.columns import DocumentColumns, stretches
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.given_times import TimeForm, form_of
-from sardonyx.inputs.items import numbers
 from sardonyx.model import Document, to_microseconds
 from sardonyx.profiles import Profile
 from sardonyx.profiles.columns import stated_ids
@@ -27,19 +26,18 @@ from sardonyx.settings import Limits
 __all__ = ["as_objects", "identified", "undisputed_parts", "with_originals", "with_stated_ids"]
 
 
-def identified(documents: DocumentColumns, *, are_events: bool, retry_key: str | None) -> DocumentColumns:
-    """Give the documents with null ids their `content_id`, or their `event_name`, whose key ends with the row."""
+def identified(documents: DocumentColumns, retry_keys: pa.Array | None, *, are_events: bool) -> DocumentColumns:
+    """Give the documents with null ids their `content_id`, or their `event_name`. Either all have a key, or none."""
     if not (count := documents.ids.null_count):
         return documents
     is_unnamed = documents.ids.is_null()
-    if are_events and retry_key is None:
+    if are_events and retry_keys is None:
         digits = pa.py_buffer(secrets.token_hex(16 * count).encode())
         names = pa.Array.from_buffers(pa.binary(32), count, [None, digits]).cast(pa.large_binary())
     else:
         names = content_ids(documents.payloads.filter(is_unnamed)).fill_null("")
-        if are_events:
-            rows = numbers(0, len(documents)).filter(is_unnamed).cast(pa.large_string())
-            keys = concatenated([f"{retry_key}\n", rows, "\n", names.cast(pa.large_string())])
+        if are_events and retry_keys is not None:
+            keys = concatenated([retry_keys.filter(is_unnamed), "\n", names.cast(pa.large_string())])
             names = content_ids(keys.view(pa.large_binary()))
     return replace(documents, ids=pc.replace_with_mask(documents.ids, is_unnamed, names.cast(pa.large_string())))
 

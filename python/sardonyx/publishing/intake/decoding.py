@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -44,10 +44,7 @@ class Decoder:
 
     source: str
     reader: FileReader
-    skips_repeated_records: bool | None
-    """None: except in `event_streams`."""
-    event_streams: Collection[str | None] = ()
-    """With None if the source's own stream is among them."""
+    skips_repeated_records: bool
     mask: Mask = _unmasked
     """For what `portions` unpacks, with its names and faults, and for warnings."""
     on_warning: Callable[[str], None] | None = None
@@ -63,8 +60,8 @@ class Decoder:
 
     @property
     def may_skip_records(self) -> bool:
-        """Whether any record may get the `record_key`."""
-        return self.reader.record is not None and self.skips_repeated_records is not False
+        """Whether the records get the `record_key`."""
+        return self.reader.record is not None and self.skips_repeated_records
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
         """Whether any of the messages may not be a document as it is. Does not block."""
@@ -90,10 +87,8 @@ class Decoder:
         part = with_suffix(whole, item.suffix)
         if isinstance(item.payload, DocumentError):
             return part._replace(payload=None if item.suffix else whole.payload, fault=DeadLetter.of(item.payload))
-        skips = self.skips_repeated_records
-        if item.record is not None and (whole.stream not in self.event_streams if skips is None else skips):
-            key = self.record_key
-            return part._replace(payload=item.payload, idempotency_key=key, is_known_by_content=skips is None)
+        if item.record is not None and self.skips_repeated_records:
+            return part._replace(payload=item.payload, idempotency_key=self.record_key)
         return part._replace(payload=item.payload)
 
     def _needs_decoding(self, message: Message | Document) -> bool:

@@ -1,11 +1,12 @@
-"""The records of a snapshot that come again: in another formatting, or after retention has deleted them."""
+"""Tells the new records of a source from the records that it brings again."""
 
 from __future__ import annotations
 
 import hashlib
 import json
 import re
-from collections import defaultdict
+from abc import ABC, abstractmethod
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -18,16 +19,22 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
 from sardonyx.store import Store, seen
+from sardonyx.store.reading.queries import Queries
 from sardonyx.store.seen import Seen
 from sardonyx.store.withholding import SourceKey
 
-__all__ = ["DeliveredRecords", "RecordSource", "SeenRecords", "digest_without_formatting"]
+__all__ = ["DeliveredRecords", "RecordSource", "SeenRecords", "SnapshotRecords", "digest_without_formatting"]
 
 _START_TAG = re.compile(rb"""<[^\s!?/>]++(?:[^"'>]++|"[^"]*+"|'[^']*+')*+>""")
 _ATTRIBUTE = re.compile(rb"""\s++([^\s=]++)\s*+=\s*+("[^"]*+"|'[^']*+')""")
 _DAY = 86_400
 _KEPT_SECONDS = 7 * _DAY
-"""A record that has left its file for longer is new when it returns, unless its document is still stored."""
+"""A record that no message has had for longer is new when it returns, unless its document is still stored."""
+_COUNTED_RECORDS = 1_000_000
+"""Beyond so many different records of a snapshot, a record that equals an earlier one counts as a repeat."""
+_SUMMARY = 0
+"""In place of a digest, the row that describes the snapshots of a part. Its `content` is the number of the newest
+document after the last complete snapshot, `published_s` the stamp of that snapshot, and `seen_s` the latest stamp."""
 _AT_A_TIME, _BYTES = 500, 4 * 1024 * 1024
 
 
@@ -57,56 +64,71 @@ class RecordSource(NamedTuple):
 
     store: Store
     key: SourceKey
-    keep_days: float | None
-    """The retention of its stream."""
     ignores_formatting: bool
     now: Callable[[], datetime]
     on_reformatted: Callable[[int], object] | None = None
     """Gets how many records were published again for their formatting alone."""
 
 
-class SeenRecords:
+class SeenRecords(ABC):
     """The records that a source has published. Its methods block; for one thread at a time."""
 
-    def __init__(self, source: RecordSource) -> None:
-        self._store, self._source, days, self._ignores, self._clock, self._on_reformatted = source
-        self._stored_seconds = float("inf") if days is None else days * _DAY / 2
-        """A younger record is left to the intake, which tells when a join loses an equal event."""
+    def __init__(self, source: RecordSource, record_key: str) -> None:
+        """`record_key` is the `idempotency_key` of the records whose repeats are skipped."""
+        self._store, self._source, self._ignores, self._clock, self._on_reformatted = source
+        self._record_key = record_key
+        self._part = ""
         self._unsaved: dict[str, dict[int, Seen]] = defaultdict(dict)
         self._reformatted = 0
 
-    def unseen(self, part: str, records: Iterable[tuple[Message, str]]) -> Iterator[tuple[Message, bool]]:
-        """Each message, and whether to publish it. It comes with what tells it from equal records of that `part`."""
-        rest = iter(records)
-        while chunk := list(_chunk(rest)):
-            digests = {
-                at: digest_without_formatting(each.payload, salt)
-                for at, (each, salt) in enumerate(chunk)
-                if each.payload and each.idempotency_key
-            }
-            found, now = seen.find(self._store, self._source, part, digests.values()), self._now()
-            for at, (each, _) in enumerate(chunk):
-                yield each, at not in digests or self._is_new(part, digests[at], each, found.get(digests[at]), now)
+    def without_repeats(self, portion: Sequence[Message | Document]) -> list[Message | Document]:
+        """The messages to publish, in their order."""
+        return [each for each, is_new in self.compared(portion) if is_new]
 
-    def _is_new(self, part: str, digest: int, record: Message, known: Seen | None, now: int) -> bool:
-        if not part:  # all snapshots share this part, and a backlog brings several before the next `save`
-            known = self._unsaved[part].get(digest, known)
+    def compared[Given: Message | Document](self, messages: Iterable[Given]) -> Iterator[tuple[Given | Message, bool]]:
+        """Each message as it is to be published, and whether it is new."""
+        rest = iter(messages)
+        while chunk := list(_chunk(rest)):
+            records = {
+                at: self._identified(each)
+                for at, each in enumerate(chunk)
+                if isinstance(each, Message) and each.payload and each.idempotency_key == self._record_key
+            }
+            found = seen.find(self._store, self._source, self._part, (digest for _, digest in records.values()))
+            now = self._now()
+            for at, each in enumerate(chunk):
+                if at in records:
+                    record, digest = records[at]
+                    yield record, self._is_new(digest, record, found.get(digest), now)
+                else:
+                    yield each, True
+
+    def _is_new(self, digest: int, record: Message, stored: Seen | None, now: int) -> bool:
+        unsaved = self._unsaved[self._part]
+        known = unsaved.get(digest) or (stored if stored is not None and self._counts_as_seen(stored) else None)
         content = _digest(as_bytes(record.payload))
         if known is None or not (self._ignores or known.content == content):
-            self._unsaved[part][digest] = Seen(content, now, now)
+            unsaved[digest] = Seen(content, now, self._seen_s(None, now))
             self._reformatted += known is not None
             return True
-        if now - known.seen_s >= _DAY:
-            self._unsaved[part][digest] = known._replace(seen_s=now)
-        return known.content == content and now - known.published_s < self._stored_seconds
+        if (seen_s := self._seen_s(known, now)) != known.seen_s:
+            unsaved[digest] = known._replace(seen_s=seen_s)
+        return False
 
-    def save(self, complete: Collection[str]) -> int:
-        """Call it when all that `unseen` has yielded is published, with the parts that were read to their ends.
+    @abstractmethod
+    def _identified(self, record: Message) -> tuple[Message, int]:
+        """A record as it is published if it is new, and its digest."""
 
-        Returns what `on_reformatted` gets.
-        """
+    @abstractmethod
+    def _seen_s(self, known: Seen | None, now: int, /) -> int:
+        """The time to store for a record that has just come."""
+
+    def _counts_as_seen(self, _stored: Seen, /) -> bool:
+        return True
+
+    def save(self) -> int:
+        """Call it when all new records are published. Returns what `on_reformatted` gets."""
         seen.note(self._store, self._source, self._unsaved)
-        seen.forget(self._store, self._source, complete, self._now() - _KEPT_SECONDS)
         count = self._reformatted
         if self._on_reformatted is not None:
             self._on_reformatted(count)
@@ -115,52 +137,132 @@ class SeenRecords:
 
     def discard(self) -> None:
         """Forget what is not saved, since publishing it may have failed."""
-        self._unsaved, self._reformatted = defaultdict(dict), 0
-
-    def forget(self, parts: Collection[str]) -> None:
-        """Forget the records of files that are gone."""
-        seen.forget(self._store, self._source, parts, self._now() + _DAY)
+        self._unsaved = defaultdict(dict)
+        self._reformatted = 0
 
     def _now(self) -> int:
         return int(self._clock().timestamp())
 
 
 class DeliveredRecords(SeenRecords):
-    """For a source whose messages a `Decoder` splits. It cannot tell where a snapshot ends, so it has one part."""
+    """For a pushed source. It cannot tell where a snapshot ends, so it compares with all recent messages."""
 
-    def __init__(self, source: RecordSource, record_key: str) -> None:
-        """`record_key` is the `idempotency_key` of the records whose repeats are skipped."""
-        super().__init__(source)
-        self._record_key = record_key
-        self._pruned_s: int | None = None
+    _pruned_s: int | None = None
 
-    def without_repeats(self, portion: Sequence[Message | Document]) -> list[Message | Document]:
-        """The messages to publish, in their order."""
-        records = {
-            at: (each, each.stream or "")
-            for at, each in enumerate(portion)
-            if isinstance(each, Message) and each.idempotency_key == self._record_key
-        }
-        repeats = {at for at, (_, is_new) in zip(records, self.unseen("", records.values()), strict=True) if not is_new}
-        return [each for at, each in enumerate(portion) if at not in repeats]
+    def _identified(self, record: Message) -> tuple[Message, int]:
+        return record, digest_without_formatting(record.payload or b"", record.stream or "")
 
-    def commit(self) -> int:
-        """As `save`, when all that `without_repeats` has returned is published.
+    def _seen_s(self, known: Seen | None, now: int, /) -> int:
+        return now if known is None or now - known.seen_s >= _DAY else known.seen_s
 
-        A record is forgotten after a week of deliveries without it, so an outage or a monthly snapshot forgets none.
-        """
+    def save(self) -> int:
+        """A record is forgotten after a week of deliveries without it, so that an outage forgets none."""
         if self._pruned_s is None or abs(self._now() - self._pruned_s) >= _DAY:
             self._pruned_s = self._now()
             if (earlier_s := seen.latest(self._store, self._source, self._pruned_s - _DAY)) is not None:
                 seen.forget(self._store, self._source, [""], earlier_s - _KEPT_SECONDS)
-        return self.save(())
+        return super().save()
 
 
-def _chunk(records: Iterator[tuple[Message, str]]) -> Iterator[tuple[Message, str]]:
+class SnapshotRecords(SeenRecords):
+    """For a polled source. It compares a snapshot with the previous complete one of the same part, such as a file.
+
+    Each snapshot has a stamp, which its records get as their time. Equal records of one snapshot are numbered: the
+    second is known if the previous snapshot had two.
+    """
+
+    def __init__(self, source: RecordSource, record_key: str, *, has_events: bool, is_folder: bool = False) -> None:
+        """Unless its stream `has_events`, a record that returns is left to the intake, which drops a stored one."""
+        super().__init__(source, record_key)
+        self._has_events = has_events
+        self._is_folder = is_folder
+        self._summary = Seen(0, 0, 0)
+        self._is_inherited = False
+        """Whether the part is remembered as all of its recent records, without a summary, as up to release 0.7.0."""
+        self._has_fault = False
+        self._counts = Counter[int]()
+        self._unsaved_counts = Counter[int]()
+        self._ended: dict[str, int] = {}
+        """By part, the stamp of a complete snapshot that is not saved yet."""
+
+    def begin(self, part: str = "") -> None:
+        """A snapshot begins. The previous one of its part must be saved."""
+        self._part = part
+        stored = seen.find(self._store, self._source, part, [_SUMMARY]).get(_SUMMARY)
+        self._is_inherited = not (part or stored) and seen.latest(self._store, self._source, 2**62) is not None
+        summary = stored or Seen(0, 0, 0)
+        self._summary = summary._replace(seen_s=max(self._now(), summary.seen_s + 1))
+        self._counts = Counter()
+        self._unsaved_counts = Counter()
+        self._has_fault = False
+
+    def end(self) -> None:
+        """The snapshot was read to its end. If it had a fault, the records that it lacks have not left."""
+        if not self._has_fault:
+            self._ended[self._part] = self._summary.seen_s
+
+    def note_faults(self, messages: Sequence[Message | Document]) -> None:
+        """Take messages of the snapshot that may never be `compared`."""
+        self._has_fault |= any(isinstance(each, Message) and each.fault is not None for each in messages)
+
+    def compared[Given: Message | Document](self, messages: Iterable[Given]) -> Iterator[tuple[Given | Message, bool]]:
+        """The next messages of the snapshot."""
+        for message, is_new in super().compared(messages):
+            self._has_fault |= isinstance(message, Message) and message.fault is not None
+            yield message, is_new
+
+    def _identified(self, record: Message) -> tuple[Message, int]:
+        place = 1
+        if self._has_events or self._part:
+            content = hash(record.payload)
+            is_counted = content in self._counts or content in self._unsaved_counts
+            if is_counted or len(self._counts) + len(self._unsaved_counts) < _COUNTED_RECORDS:
+                self._unsaved_counts[content] += 1
+                place = self._counts[content] + self._unsaved_counts[content]
+        # The salt, and the key of a first snapshot, are stored formats.
+        salt = f"{record.stream or ''}{place if self._is_folder or place > 1 else ''}"
+        key = self._record_key
+        if not self._is_inherited:
+            self._unsaved[self._part][_SUMMARY] = self._summary
+            key += f"/{self._part} {place}" if self._part or place > 1 else ""
+        since, previous_stamp, _ = self._summary if self._has_events else (0, 0, 0)
+        key += f" {previous_stamp}" if previous_stamp else ""
+        return record._replace(idempotency_key=key, since=since), digest_without_formatting(record.payload or b"", salt)
+
+    def _seen_s(self, _known: Seen | None, _now: int, /) -> int:
+        return self._summary.seen_s
+
+    def _counts_as_seen(self, stored: Seen, /) -> bool:
+        return stored.seen_s >= self._summary.published_s
+
+    def save(self) -> int:
+        """Also delete the records that the complete snapshots lack."""
+        ended = self._ended
+        newest = Queries(self._store).documents(limit=1) if ended else []
+        for part, stamp in ended.items():
+            self._unsaved[part][_SUMMARY] = Seen(newest[0].number if newest else 0, stamp, stamp)
+        self._counts.update(self._unsaved_counts)
+        count = super().save()
+        for stamp in set(ended.values()):
+            seen.forget(self._store, self._source, [part for part in ended if ended[part] == stamp], stamp)
+        return count
+
+    def discard(self) -> None:
+        """Also forget how often the unsaved records have come."""
+        super().discard()
+        self._unsaved_counts = Counter()
+        self._ended = {}
+
+    def forget(self, parts: Collection[str]) -> None:
+        """Forget the records of files that are gone."""
+        seen.forget(self._store, self._source, parts, self._now() + _DAY)
+
+
+def _chunk[Given: Message | Document](messages: Iterator[Given]) -> Iterator[Given]:
     size = 0
-    for each in islice(records, _AT_A_TIME):
+    for each in islice(messages, _AT_A_TIME):
         yield each
-        if (size := size + len(each[0].payload or b"")) > _BYTES:
+        if (size := size + len(each.payload or b"")) > _BYTES:
             return
 
 

@@ -86,9 +86,6 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
             published = [outcome for _, outcome in sorted(zip(order, published, strict=True))]
         else:
             published = await account.publish_many(documents) if documents else []
-    may_lose_events = not all(upload.has_ids) and account.stages.intake.events.is_watched(upload.stream)
-    if may_lose_events and any(outcome.is_duplicate for outcome in columns.by_form(published)[0]):
-        published = await asyncio.to_thread(_with_lost_event, account, upload, published)
     if upload.is_lines or upload.members:
         return Response(_results_json(published, upload), media_type="application/json")
     response = _summary(list(map(_result, published)))
@@ -96,20 +93,6 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
         return Response(to_json(response), media_type="application/json")
     del response["document_id"]
     return Response(to_json(response), response["status"], media_type="application/problem+json")
-
-
-def _with_lost_event(account: Account, upload: Upload, published: Sequence[Published]) -> Sequence[Published]:
-    """The outcomes, with a warning for the first duplicate that came without an id and that a join reads."""
-    has_ids = list(chain.from_iterable(map(repeat, upload.has_ids, upload.counts, strict=False)))
-    intake, dropped = account.stages.intake, dict[int, Document]()
-    for rows, part in columns.with_rows(published):
-        if not isinstance(part, PublishedColumns):
-            pairs = enumerate(zip(as_objects(upload.batch[rows], intake.profile), part, strict=True), rows.start)
-            dropped |= {at: document for at, (document, outcome) in pairs if outcome.is_duplicate and not has_ids[at]}
-    if (first := intake.events.check_upload(list(dropped.values()), account.scope.prefix)) is None:
-        return published
-    at = list(dropped)[first]
-    return columns.concatenated([published[:at], [replace(published[at], warning=LOST_EVENT)], published[at + 1 :]])
 
 
 def _results_json(published: Sequence[Published], upload: Upload) -> bytes:
@@ -195,14 +178,14 @@ def router(service: Service) -> APIRouter:
     async def publish_documents(
         account: Caller, stream: Stream, request: Request, timestamp: Timestamp = None, record: Record = None
     ) -> Response:
-        """Publish a document under the id that the stream's profile finds in it, or else under its hash.
+        """Publish a document under the id that the stream's profile finds in it, or else under a new id.
 
         Or publish many: a zip or tar archive, or `application/x-ndjson` lines with `payload` and optionally
-        `document_id` and `timestamp`, or a body that `record` splits. The response is then a list, with a result or a
-        problem for each member, line or record.
+        `document_id`, `idempotency_key` and `timestamp`, or a body that `record` splits. The response is then a list,
+        with a result or a problem for each member, line or record.
 
-        In a stream with the setting `events`, a new id replaces the hash. Send the header `Idempotency-Key` there, and
-        repeat its value in a retry.
+        Send a unique value in the header `Idempotency-Key`, and repeat it in a retry. Otherwise the retry is a new
+        document, unless the stream has `events: false`.
         """
         return await publish_upload(account, Upload(service, request, _name(stream), None, timestamp, record))
 

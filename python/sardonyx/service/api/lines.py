@@ -28,12 +28,13 @@ _ADVICE = "; if each line is a JSON document, add ?record=* (that needs broker.l
 _NOT_BLANK = re.compile(rb"\S")
 _LONG_BYTES = 1024 * 1024
 _USUAL_START = b"^(?:%s)" % PLAIN_UTF8.pattern
-_FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,6}[^"]{0,1000}')
+_FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,8}[^"]{0,1000}')
 _FIELDS = TypeAdapter(dict[str, bytes | None])
+_OPTIONAL = ("document_id", "timestamp", "idempotency_key")
 _TEXT = core_schema.typed_dict_field(core_schema.str_schema(), required=False)
 _USUAL = SchemaValidator(
     core_schema.typed_dict_schema(
-        {"payload": core_schema.typed_dict_field(core_schema.bytes_schema()), "document_id": _TEXT, "timestamp": _TEXT},
+        {"payload": core_schema.typed_dict_field(core_schema.bytes_schema()), **dict.fromkeys(_OPTIONAL, _TEXT)},
         extra_behavior="forbid",
     )
 )
@@ -60,15 +61,15 @@ def read_columns(
     most_lines: int,
     document_bytes: int = _LONG_BYTES,
     time_zone: str | Mapping[str, str] | None = None,
-) -> DocumentColumns | None:
-    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line may be wrong.
+) -> tuple[DocumentColumns, pa.Array] | None:
+    """The documents of `read_lines` and their keys in Arrow, with nulls where these are missing; None if unsure.
 
     An unusual line has a null payload, and is left to `read_lines`.
     """
-    if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is None:
+    if (found := _fields_of_lines(body, most_lines)) is None:
         return None
-    texts, ids, moments = found
-    if any(pc.greater(pc.binary_length(each), _LONG_BYTES).true_count for each in (ids, moments)):
+    texts, ids, moments, keys = found
+    if any(pc.greater(pc.binary_length(each), _LONG_BYTES).true_count for each in (ids, moments, keys)):
         return None
     try:
         times_us, forms = _read_times(moments, stream, time_zone)
@@ -81,7 +82,18 @@ def read_columns(
         if pc.sum(sizes.filter(is_unusual)).as_py() > 4 * _LONG_BYTES:  # they would be held in both forms
             return None
         payloads = pc.if_else(is_unusual, None, payloads)
-    return DocumentColumns(pc.if_else(pc.equal(ids, ""), None, ids), payloads, times_us, stream, time_forms=forms)
+    ids, keys = (pc.if_else(pc.equal(each, ""), None, each) for each in (ids, keys))
+    return DocumentColumns(ids, payloads, times_us, stream, time_forms=forms), keys
+
+
+def _fields_of_lines(body: bytes, most_lines: int) -> list[pa.Array] | None:
+    """The payloads, ids, times and keys. The core reads three fields, so a body has either ids or keys here."""
+    if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is not None:
+        return [*found, pa.nulls(len(found[0]), pa.large_string())]
+    if (found := json_lines(body, ("payload", "idempotency_key", "timestamp"), most_lines)) is not None:
+        texts, keys, moments = found
+        return [texts, pa.nulls(len(texts), pa.large_string()), moments, keys]
+    return None
 
 
 def _read_times(
@@ -106,8 +118,11 @@ def read_lines(
     document_bytes: int,
     rows: Container[int] | None = None,
     time_zone: str | Mapping[str, str] | None = None,
-) -> Iterator[Document]:
-    """A document for each non-blank line, or only for some `rows`. A missing id is empty. Raises `Problem`."""
+) -> Iterator[tuple[Document, str | None]]:
+    """The document and the idempotency key of each non-blank line, or only of some `rows`. Raises `Problem`.
+
+    A missing id is empty.
+    """
     for start, end in (span for row, span in enumerate(_spans(body)) if rows is None or row in rows):
         try:
             is_long = end - start > _LONG_BYTES
@@ -116,12 +131,14 @@ def read_lines(
             )
             payload, name = fields.pop("payload"), fields.pop("document_id", None)
             moment = fields.pop("timestamp", None)
+            if not isinstance(key := fields.pop("idempotency_key", None), str | None):
+                raise TypeError("`idempotency_key` must be a string")
             if fields:
                 raise ValueError(f"unknown field {next(iter(fields))[:100]!r}{_ADVICE}")
             if payload is None and not name:
                 raise KeyError
             timestamp = None if moment is None else localized(parse_given_time(str(moment)), time_zone, stream)
-            yield Document(name or "", payload, stream, timestamp)
+            yield Document(name or "", payload, stream, timestamp), key or None
         except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
             reason = f"`payload` is missing{_ADVICE}" if isinstance(error, KeyError) else str(error)
             number = body.count(b"\n", 0, start) + 1
@@ -144,7 +161,7 @@ def _short_line(line: bytes, document_bytes: int) -> Any:
 def _long_line(line: bytes, document_bytes: int) -> dict[str, Any]:
     """Parse without building what will be refused: arrays take 24 times their text, a `str` up to 4 times."""
     if not _FLAT.fullmatch(line):
-        raise ValueError("it must be a JSON object with the strings `payload`, `document_id` and `timestamp`")
+        raise ValueError("it must be a JSON object whose fields, such as `payload`, are strings")
     try:
         fields = _FIELDS.validate_json(line.removeprefix(b"\xef\xbb\xbf"))
     except ValidationError as error:

@@ -23,7 +23,7 @@ from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.given_times import forms_of, localized
-from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
+from sardonyx.inputs.items import Item, Records, each_item, joined_bytes, numbers
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document, to_microseconds
 from sardonyx.publishing.identity import content_id, has_stated_id, was_wrapped
@@ -72,12 +72,11 @@ class Upload:
         self._start, self._has_more = b"", True
         self._has_dtd = service.settings.broker.dtd is not None
         self._unpacked_bytes = 0
+        self._has_hashed_ids = False
         self.batch: Sequence[Document] = ()
         """The documents of all items. An item is the body, or one of its lines, records or archive members."""
         self.counts: list[int] = []
         """How many documents each item has. Only an envelope has several."""
-        self.has_ids: list[bool] = []
-        """Whether each item came with an id."""
         self.members: list[str] = []
         """The path of each item in its archive, and the number of a record."""
 
@@ -138,15 +137,14 @@ class Upload:
     def _split(self, body: bytes) -> None:
         documents: list[Document] = []
         for payload in self._payloads(body):
-            for document in self._lines(payload) if self.is_lines else [self._document(payload)]:
-                found = self._contents(self._declared(document) if self._has_dtd else document, len(self.counts))
+            for given, key in self._lines(payload) if self.is_lines else [(self._document(payload), None)]:
+                found = self._contents(self._declared(given) if self._has_dtd else given, len(self.counts), key)
                 documents += found
                 self._check_count(len(documents))
                 if len(documents) > 1:
                     self._request.state.memory.add(len(found) * _DOCUMENT_OVERHEAD_BYTES)
                 self.counts.append(len(found))
-                self.has_ids.append(bool(document.document_id))
-        if not (self._document_id or self._record or self.is_lines):
+        if self._has_hashed_ids and not (self._document_id or self._record):
             self._name_copies_of_files(documents)
         self.batch = self.batch or documents
 
@@ -169,8 +167,8 @@ class Upload:
             is_long = self.is_lines and lines.count_lines(body, FEW_DOCUMENTS) >= FEW_DOCUMENTS
             may_be_columns = is_long and takes_columns and not self._has_dtd
             largest = self._service.settings.broker.limits.document_bytes
-            columns = lines.read_columns(body, self.stream, most, largest, self._time_zone) if may_be_columns else None
-            if not self._take(columns, body):
+            found = lines.read_columns(body, self.stream, most, largest, self._time_zone) if may_be_columns else None
+            if found is None or not self._take(*found, body):
                 yield body
             return
         runs = self._unpacked(body)
@@ -194,27 +192,30 @@ class Upload:
         ids = pa.nulls(count, pa.large_string())
         form = forms_of([self._timestamp])
         forms = form and pa.repeat(form[0], count)
-        if not self._take(DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream, time_forms=forms)):
+        columns = DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream, time_forms=forms)
+        if not self._take(columns, pa.nulls(count, pa.large_string())):
             return kept
         members = [concatenated([f"{_member(it.member)}#", it.numbers().cast(pa.large_string())]) for it in kept]
         self.members = pa.concat_arrays(members).to_pylist()
         return ()
 
-    def _take(self, given: DocumentColumns | None, body: bytes | None = None) -> bool:
+    def _take(self, given: DocumentColumns, keys: pa.Array, body: bytes | None = None) -> bool:
         """Make columns the `batch`, unless intake declines. Unusual rows are read singly, lines from their `body`."""
-        if given is None or (columns := self._service.intake.read_columns(given, self._retry_key())) is None:
+        if not self._can_name_columns(given, keys):
+            return False
+        if (columns := self._service.intake.read_columns(given, self._retry_keys(given, keys))) is None:
             return False
         reserve, largest = self._request.state.memory.add, self._service.settings.broker.limits.document_bytes
         reserve(len(columns) * _DOCUMENT_OVERHEAD_BYTES)
-        self.counts, self.has_ids = [1] * len(columns), given.ids.is_valid().to_pylist()
+        self.counts = [1] * len(columns)
         if rows := pc.indices_nonzero(columns.payloads.is_null()).to_pylist():
-            records = (self._document(given.payloads[row].as_py()) for row in rows)
+            records = ((self._document(given.payloads[row].as_py()), None) for row in rows)
             singles = (
                 records if body is None else lines.read_lines(body, self.stream, largest, set(rows), self._time_zone)
             )
             contents, count = {}, len(columns)
-            for row, document in zip(rows, singles, strict=False):
-                contents[row] = found = self._contents(document, row)
+            for row, (document, key) in zip(rows, singles, strict=False):
+                contents[row] = found = self._contents(document, row, key)
                 self.counts[row] = len(found)
                 self._check_count(count := count + len(found) - 1)
                 reserve((len(found) - 1) * _DOCUMENT_OVERHEAD_BYTES)
@@ -267,7 +268,7 @@ class Upload:
             detail = "the archive is empty" if self._record is None else f"the body has no record {self._record!r}"
             raise Problem(422, "invalid_request", detail)
 
-    def _lines(self, body: bytes) -> Iterator[Document]:
+    def _lines(self, body: bytes) -> Iterator[tuple[Document, str | None]]:
         settings = self._service.settings
         self._check_count(lines.count_lines(body, settings.limits.request_documents))
         return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes, None, self._time_zone)
@@ -301,16 +302,32 @@ class Upload:
     def _warn(self, warning: str) -> None:
         self._service.intake.references.streams.warn(self._document(b""), "skipped", warning)
 
-    def _contents(self, document: Document, position: int) -> list[Document]:
+    def _contents(self, document: Document, position: int, line_key: str | None = None) -> list[Document]:
         """The documents in an envelope, or the document itself. `position` is that of its item."""
         intake = self._service.intake
         document = intake.repaired(document)
         payload = document.payload or b""
         if self._is_final(document.document_id, payload):
             return [document]
-        name = ""
-        if self.stream in intake.events.streams:
-            name = event_name(payload, (key := self._retry_key()) and f"{key}\n{position}")
+        if document.document_id:
+            return self._read(document, "")
+        if not self._names_events:
+            self._has_hashed_ids |= not self.is_lines
+            return self._read(document, "")
+        key = line_key or self._request_key
+        if key and intake.former_ids.may_know(key):
+            hashed = self._read(document, "")
+            if intake.former_ids.uploaded(hashed):
+                self._has_hashed_ids = True
+                return hashed
+        if key:
+            key = f"{self._owner}\n{key}\n{'' if line_key else position}"
+        return self._read(document, event_name(payload, key))
+
+    def _read(self, document: Document, name: str) -> list[Document]:
+        """As `_contents`, with the `Message.name` that the item gets."""
+        intake = self._service.intake
+        payload = document.payload or b""
         message = Message(payload, name, document.document_id, document.timestamp)
         try:
             found = intake.read(message, self.stream, self._policy, self._limits)
@@ -322,12 +339,43 @@ class Upload:
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
         return found
 
-    def _retry_key(self) -> str | None:
-        """What the request has in common with its retries, if that can be known."""
-        state = self._request.scope["state"]
-        if not (key := state["idempotency_key"]):
+    @property
+    def _names_events(self) -> bool:
+        """Whether an item without an id gets an `event_name`, instead of its hash."""
+        return self._service.intake.has_events(self.stream)
+
+    @property
+    def _request_key(self) -> str | None:
+        """The header `Idempotency-Key`."""
+        return self._request.scope["state"]["idempotency_key"] or None
+
+    @property
+    def _owner(self) -> str:
+        """Keeps the keys of different tenants apart."""
+        prefix: str = self._request.scope["state"]["account"].scope.prefix
+        return prefix
+
+    def _can_name_columns(self, given: DocumentColumns, line_keys: pa.Array) -> bool:
+        """Whether the rows without ids are all named alike, and none may have been stored before an upgrade."""
+        if not (given.ids.null_count and self._names_events):
+            return True
+        keys = line_keys.filter(given.ids.is_null())
+        if 0 < keys.null_count < len(keys):
+            return False
+        former_ids = self._service.intake.former_ids
+        if keys.null_count:
+            return self._request_key is None or not former_ids.may_know(self._request_key)
+        return former_ids.keys_until is None or not any(map(former_ids.may_know, keys.to_pylist()))
+
+    def _retry_keys(self, given: DocumentColumns, line_keys: pa.Array) -> pa.Array | None:
+        """For each row without an id, the key that `_contents` gives to `event_name`; None if they have none."""
+        if not given.ids.null_count:
             return None
-        return f"{state['account'].scope.prefix}\n{key}"
+        if not line_keys.filter(given.ids.is_null()).null_count:
+            return concatenated([f"{self._owner}\n", line_keys.fill_null(""), "\n"])
+        if self._request_key is None:
+            return None
+        return concatenated([f"{self._owner}\n{self._request_key}\n", numbers(0, len(given)).cast(pa.large_string())])
 
     def _is_final(self, document_id: str | None, payload: bytes | str) -> bool:
         """Whether intake has nothing to decide, because the publisher gave the id and there is no envelope."""
@@ -351,6 +399,11 @@ class FormUpload(Upload):
         self._files = self._documents = 0
         self.warnings: list[str] = []
         """The warnings about skipped or repaired input."""
+
+    @property
+    def _names_events(self) -> bool:
+        """The console names the documents after their files."""
+        return False
 
     def unpack(self, name: str, body: bytes) -> list[tuple[str, bytes]]:
         """The name and payload of a file, or of each member of an archive. It blocks, and raises `Problem`."""

@@ -8,7 +8,6 @@ import logging
 import os
 import re
 import time
-from collections import Counter
 from collections.abc import AsyncGenerator, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -28,7 +27,7 @@ from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
-from sardonyx.publishing.intake.seen_records import SeenRecords
+from sardonyx.publishing.intake.seen_records import SnapshotRecords
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.record_notices import record_source, report_skipped
@@ -44,8 +43,6 @@ _PATIENCE_SECONDS = 60.0
 """So long a file may stay unfinished; then it is published as it is, and becomes a dead letter."""
 _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
-_COUNTED_RECORDS = 1_000_000
-"""Beyond so many different records of a file, a record that equals an earlier one counts as a repeat."""
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
 _MOVED = "- -"
@@ -125,7 +122,6 @@ class FolderSource(Source):
     folder is not. Names that start with a dot are left out: programs write there what they rename when it is complete.
     """
 
-    duplicates_advice = None
     timeout_seconds = None  # listing a large folder, or reading one large member of an archive, takes its time
 
     def __init__(self, settings: FolderSettings, context: Context) -> None:
@@ -134,23 +130,23 @@ class FolderSource(Source):
         """A listing can miss a file that is moved meanwhile. An equal file that comes later than this is a new one."""
         broker = context.shared.settings.broker
         self._intake, self._memory, self._reporter = context.shared.intake, context.memory, context.reporter
-        self._decoder = self._intake.decoder(
-            self._memory.source_id, context.stream, settings.record, settings.skip_repeated_records
-        )
-        is_default = settings.record is not None and settings.skip_repeated_records is None
-        self._has_events = is_default and context.stream in self._intake.events.streams
-        # Otherwise `_messages` by default keeps equal records apart, and skips those of the file's earlier versions.
-        self._decoder.skips_repeated_records = settings.skip_repeated_records is not False and not self._has_events
+        self._decoder = self._intake.decoder(self._memory.source_id, settings.record, settings.skip_repeated_records)
+        has_events = self._intake.has_events(context.stream)
+        keeps_repeats = settings.record is not None and settings.skip_repeated_records is False
+        self._has_events = keeps_repeats and has_events
+        """Whether all records of a changed file are new, unless the file has only grown."""
         self._has_messages = settings.extract is not None
         """Whether the files are JSON messages, whose documents the runner extracts and splits."""
         self._reader = FileReader(limits=with_json(broker.limits)) if self._has_messages else self._decoder.reader
         self._compares_by_file = settings.skip_repeated_records is None
-        may_repeat = settings.record and settings.skip_repeated_records is False
-        self._before_commit = self._report_moved_records if may_repeat else None
+        self._before_commit = self._report_moved_records if keeps_repeats and not has_events else None
         self._record = None if self._has_messages else settings.record
         is_skipping = self._record is not None and self._decoder.skips_repeated_records
         own = record_source(context, ignore_formatting=settings.ignore_formatting)
-        self._seen = SeenRecords(own) if is_skipping else None
+        key = self._decoder.record_key
+        self._seen = SnapshotRecords(own, key, has_events=has_events, is_folder=True) if is_skipping else None
+        self._compares_files = is_skipping and not self._compares_by_file
+        """Whether each file is the snapshot that follows the previous file. It then has a batch of its own."""
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = QuietBroker(broker)
@@ -211,8 +207,10 @@ class FolderSource(Source):
             )
             last = await asyncio.to_thread(self._intake.last_number)
             if self._seen is not None:
-                await asyncio.to_thread(self._seen.save, set(map(self._part, batch.marks)))
+                await asyncio.to_thread(self._seen.save)
             yield MessageBatch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
+            if self._compares_files:  # after a restart, an older file must not be compared with this one
+                await asyncio.to_thread(self._memory.save_items)
 
     def _moves(self, new: Sequence[_File], found: Mapping[str, _File]) -> Iterator[dict[str, str | None]]:
         """The changes to the marks for the `new` files that were published under another name, in bounded steps.
@@ -306,6 +304,10 @@ class FolderSource(Source):
         if self._seen is not None:
             self._seen.discard()
         for file in files:
+            if self._compares_files and self._batch.marks:
+                yield self._batch
+                self._batch = _Batch()
+                size = 0
             try:
                 for read in self._read(file):
                     if (size := size + read) > _BYTES:
@@ -360,31 +362,19 @@ class FolderSource(Source):
         _logger.warning("%s", warning)
         report_skipped(self._reporter, warning)
 
-    def _part(self, name: str) -> str:
-        """The file whose earlier versions the records of a file are compared with; empty for all files."""
-        return name if self._compares_by_file else ""
-
-    def _unseen(self, file: _File, messages: Iterable[tuple[Message, str]]) -> Iterator[tuple[Message, bool]]:
+    def _unseen(self, file: _File, messages: Iterable[Message]) -> Iterator[tuple[Message, bool]]:
         if self._seen is None:
-            return ((each, True) for each, _ in messages)
-        return self._seen.unseen(self._part(file.name), messages)
+            yield from ((each, True) for each in messages)
+        else:
+            self._seen.begin(file.name if self._compares_by_file else "")
+            yield from self._seen.compared(messages)
+            self._seen.end()
 
-    def _messages(self, file: Message, items: Iterable[Item]) -> Iterator[tuple[Message, str]]:
-        """Each message with its place among equal records.
-
-        Within one file, equal records are separate documents: the second is known if an earlier version had two.
-        """
-        counts: Counter[int] = Counter()
+    def _messages(self, file: Message, items: Iterable[Item]) -> Iterator[Message]:
         for item in items:
-            message, place = self._decoder.part(file, item), 1
-            if self._has_events:  # a replaced file may have an equal event at the same position
-                message = message._replace(since=file.since)
-            elif message.idempotency_key and self._compares_by_file:
-                if (digest := hash(item.payload)) in counts or len(counts) < _COUNTED_RECORDS:
-                    counts[digest] += 1
-                place = counts[digest] or 1
-                message = message._replace(idempotency_key=f"{message.idempotency_key}/{file.name} {place}")
-            yield message, str(place)
+            message = self._decoder.part(file, item)
+            # A replaced file may have an equal event at the same position.
+            yield message._replace(since=file.since) if self._has_events else message
 
     def _inspect(
         self, opened: IO[bytes], has_time: bool, published: str

@@ -43,7 +43,6 @@ class _Publication(NamedTuple):
     mark: Callable[[Sequence[Document]], list[Document]] | None
     inputs: Mapping[int | None, Input]
     is_in_order: bool
-    checked: set[int]
     backlog_since: datetime | None
 
 
@@ -79,7 +78,7 @@ class Intake(DocumentPreparer):
             return []
         dated = self.event_times(documents)
         undated = [each for at, each in enumerate(documents) if at not in dated]
-        return [undated[at] for at in self._joins.readers(undated)]
+        return [undated[at] for at in self._join_status.readers(undated)]
 
     def last_number(self) -> int:
         """The number of the newest document, for `Message.since`; 0 if there is none."""
@@ -100,7 +99,6 @@ class Intake(DocumentPreparer):
         mark: Callable[[Sequence[Document]], list[Document]] | None = None,
         inputs: Mapping[int | None, Input] | None = None,
         is_in_order: bool = True,
-        checked: set[int] | None = None,
         backlog_since: datetime | None = None,
     ) -> int:
         """Commit the new documents and the dead letters of a source's messages; returns the number of duplicates.
@@ -109,8 +107,7 @@ class Intake(DocumentPreparer):
         are stored. A `decoder` unpacks and splits the messages first. `results` gets what became of each new document.
         If the source `is_polled`, the documents are sorted by time, so that none makes another late for joins. `mark`
         may block, and replaces the new documents. `inputs`, by `Message.partition`, get the progress; `is_in_order` is
-        that of `MessageBatch`. `checked` gets the positions of the decoded messages that were checked for lost events:
-        a retry with the same set does not take what the first attempt has stored for a lost event.
+        that of `MessageBatch`.
         `select` may block, and leaves out decoded messages, which count as duplicates.
         `backlog_since` is as in `BatchProgress`.
         Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the service may
@@ -127,18 +124,15 @@ class Intake(DocumentPreparer):
             mark=mark,
             inputs=inputs or {},
             is_in_order=is_in_order,
-            checked=set() if checked is None else checked,
             backlog_since=backlog_since,
         )
         if decoder is None or not decoder.is_needed(messages):
             return await self._commit(messages, how)
-        first = 0
         portions = decoder.portions(messages)
         duplicates = 0
         while portion := await asyncio.to_thread(next, portions, None):
             kept = portion if select is None else await asyncio.to_thread(select, portion)
-            duplicates += len(portion) - len(kept) + await self._commit(kept, how, first)
-            first += len(portion)
+            duplicates += len(portion) - len(kept) + await self._commit(kept, how)
         return duplicates
 
     async def accept(self, documents: Sequence[Document], read: BatchProgress | None = None) -> Sequence[Published]:
@@ -162,18 +156,17 @@ class Intake(DocumentPreparer):
         with self._store.writing() as connection:
             sources.date_letters(connection, times)
 
-    async def _commit(self, messages: Sequence[Message | Document], how: _Publication, first: int = 0) -> int:
-        """As `publish`, for the decoded or faulty messages from the position `first` on."""
-        documents, faulty, by_content = await asyncio.to_thread(
-            self.read_all, messages, how.stream, how.policy, how.checked, first, is_polled=how.is_polled
+    async def _commit(self, messages: Sequence[Message | Document], how: _Publication) -> int:
+        """As `publish`, for the decoded or faulty messages."""
+        documents, faulty = await asyncio.to_thread(
+            self.read_all, messages, how.stream, how.policy, is_polled=how.is_polled
         )
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
             read = self._progress(some, how.inputs if how.is_in_order else {})
             read = read._replace(backlog_since=how.backlog_since, is_in_order=how.is_in_order)
-            new = await asyncio.to_thread(self._new, some, how.policy, by_content)
-            how.checked.update(by_content[id(each.document)] for each in some if id(each.document) in by_content)
+            new = await asyncio.to_thread(self._new, some, how.policy)
             if new:
                 if how.mark is not None:
                     new = await asyncio.to_thread(how.mark, new)
@@ -191,11 +184,11 @@ class Intake(DocumentPreparer):
             await asyncio.to_thread(self._quarantine, faulty, how)
         return duplicates
 
-    def _new(self, brought: Sequence[Brought], policy: Policy, by_content: Collection[int]) -> list[Document]:
+    def _new(self, brought: Sequence[Brought], policy: Policy) -> list[Document]:
         """The new documents. Outlines of unwanted alerts are stored at once."""
 
         def attempt() -> list[Document]:
-            new, outlines = self.new(brought, policy, by_content)
+            new, outlines = self.new(brought, policy)
             Outlines(self.references.lookup.source).add([each.row() for each in outlines], self._tenants.now())
             return new
 
@@ -206,7 +199,7 @@ class Intake(DocumentPreparer):
         published = list(await self.accept(documents, read))
         for at, each in enumerate(published):
             if each.refused is not None and each.refused.kind == "document_differs" and each.dead_letter is not None:
-                again = await asyncio.to_thread(self._new, [Brought(documents[at], 0, None)], policy, ())
+                again = await asyncio.to_thread(self._new, [Brought(documents[at], 0, None)], policy)
                 if again and again[0].document_id != each.document_id:
                     (published[at],) = await self._accept_new(again, read, policy)
                     await asyncio.to_thread(delete_dead_letter, self._store, each.dead_letter)

@@ -11,7 +11,7 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.bodies import decoded
 from sardonyx.inputs.documents import Item
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.inputs.extraction import ANNOUNCEMENTS, Checksum, Link, extracted
+from sardonyx.inputs.extraction import Checksum, Link, extracted
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.identity import content_id
@@ -44,8 +44,6 @@ class Extractor:
         self._extract, self._decoder = source.extract, decoder
         self._limits, self._downloader = shared.settings.broker.limits, Downloader(shared, source)
         self._secrets, self._mask = masker.secrets, masker
-        self.expects_duplicates = source.extract in ANNOUNCEMENTS
-        """Several servers announce each file."""
         self._stored: OrderedDict[_File, None] = OrderedDict()
 
     async def portions(

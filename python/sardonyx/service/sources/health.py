@@ -1,4 +1,4 @@
-"""`Health`: counts the failures of a source, and logs its errors and duplicates without repeating them."""
+"""`Health`: counts the failures of a source, and logs its errors without repeating them."""
 
 from __future__ import annotations
 
@@ -24,10 +24,6 @@ _TOLD_AFTER = {True: timedelta(minutes=5), False: timedelta(hours=1)}
 _OF_BATCH = "batch: "
 """Begins the cause of a warning that a batch has brought."""
 _NUMBER = re.compile(r"\d[\d,.]*")
-_DUPLICATES_SECONDS = 60.0
-_REDELIVERY_SECONDS = 60.0
-"""For so long after a start or a failure, duplicates are probably messages that were not acknowledged."""
-_EARLY = " just after a start or a failure, so they are probably redeliveries"
 
 
 def printable(text: str, characters: int = 1000) -> str:
@@ -63,8 +59,7 @@ class Health:
         self.is_answering = False
         """Whether it has brought documents, or ended a poll well, since its last error."""
         self.warnings: tuple[str, ...] = ()
-        """Those of the latest batch, and those of `warn`."""
-        self._lasting: tuple[str, ...] = ()
+        """Those of the latest batch."""
         self.started_at = clock.now()
         self._read_at: datetime | None = None
         """As `caught_up_at`, but it outlasts a failure."""
@@ -73,8 +68,6 @@ class Health:
         self._reported_warnings: tuple[str, ...] | None = None
         self._logged_at: dict[bool, datetime] = {}
         self._is_reported = False
-        self._resumed_at: float | None = None
-        self._remark, self._duplicates_due_at = "", time.monotonic()
 
     def note(self, error: str | None, *, is_partial: bool = False, lacks_producer: bool = False) -> None:
         """Take the outcome of a poll or a pushed batch. The end of a logged error is logged too.
@@ -90,8 +83,6 @@ class Health:
             if is_partial:
                 self.entry_failed_at = self._clock.now()
         self.caught_up_at = None if has_failed else self.caught_up_at
-        self._resumed_at = None if has_failed else self._resumed_at
-        self.log_duplicates()
         self._report(error, is_partial=is_partial)
         if error is None:
             if self._is_reported:
@@ -130,17 +121,10 @@ class Health:
             self._reporter.end_each(lambda key: key.cause.startswith(_OF_BATCH) and key.cause not in by_cause)
             for cause, text in by_cause.items():
                 self._reporter.begin("source-warning", text, cause=cause)
-        earlier, self.warnings = self.warnings, (*given, *self._lasting)
+        earlier, self.warnings = self.warnings, given
         for each in self.warnings:
             if each not in earlier:
                 _logger.warning("%s: %s", self.name, each)
-
-    def warn(self, warning: str) -> None:
-        """Report an event, and show it as a warning until the service stops."""
-        self._reporter.event("source-warning", printable(warning), cause=warning, logs=False)
-        if warning not in self._lasting:
-            self._lasting += (warning,)
-            self.note_warnings(self._reported_warnings or ())
 
     def note_caught_up(self, moment: datetime, *, has_problem: bool) -> None:
         """Note that all that the source had at a moment is published, or all but some entries."""
@@ -167,27 +151,3 @@ class Health:
         A loss lasts until the source has caught up: any request in the backlog may have had its reply lost.
         """
         return None if (loss := self._loss) is None else (loss[0], loss[1] or now)
-
-    def note_duplicates(self, count: int, advice: str | None, *, may_be_events: bool) -> None:
-        """Count the duplicates of a batch. Without `advice` they are expected, and neither logged nor reported."""
-        now = time.monotonic()
-        self.duplicates += count
-        self._resumed_at = now if self._resumed_at is None else self._resumed_at
-        if count and advice is not None:
-            is_early, remark = now - self._resumed_at < _REDELIVERY_SECONDS, f"If they are new events, {advice}"
-            if may_be_events:
-                when, cause = (_EARLY, "early duplicates") if is_early else ("", "duplicates")
-                text = f"messages with the id and content of stored documents were dropped{when}. {remark}"
-                self._reporter.event("source-warning", text, cause=cause, count=count, logs=False)
-            self._remark = self._remark if is_early else remark
-            self._remark = self._remark or "A source repeats documents after a restart or a failure, which is normal"
-        self.log_duplicates()
-
-    def log_duplicates(self, *, is_last: bool = False) -> None:
-        """Log the count if it has grown: at most once a minute, and when the source is closed."""
-        if self._remark and (is_last or time.monotonic() >= self._duplicates_due_at):
-            _logger.warning(
-                "%s: duplicates dropped so far: %d (logged at most once a minute). They have the id and content of "
-                "stored documents. %s", self.name, self.duplicates, self._remark,
-            )  # fmt: skip
-            self._remark, self._duplicates_due_at = "", time.monotonic() + _DUPLICATES_SECONDS

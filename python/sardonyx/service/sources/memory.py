@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection, Mapping
 from datetime import datetime, timedelta
@@ -79,6 +80,10 @@ class Memory:
         """As `present`, and the items that have gone no longer ago than a period."""
         since = (self._clock.now() - period).timestamp()
         return {item: mark for item, mark in self.items.items() if self._gone.get(item, since) >= since}
+
+    def gone_since(self, item: str) -> float:
+        """When one of the `items` left the source, in seconds since 1970; infinite if it is present."""
+        return self._gone.get(item, math.inf)
 
     def keep_validators_private(self) -> None:
         """Forget the stored `etag` and `last_modified`, and store no new ones."""

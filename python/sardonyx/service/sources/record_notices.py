@@ -45,8 +45,8 @@ def note_records(reporter: Reporter, record: str, has_records: bool) -> None:
 def record_source(context: Context, *, ignore_formatting: bool) -> RecordSource:
     """A source of the service, whose owner is told of reformatted records."""
     shared, key = context.shared, (context.memory.source_id, context.stream)
-    keep_days, report = shared.settings.stream(context.stream).keep_days, partial(report_reformatted, context.reporter)
-    return RecordSource(shared.store, key, keep_days, ignore_formatting, shared.clock.now, report)
+    report = partial(report_reformatted, context.reporter)
+    return RecordSource(shared.store, key, ignore_formatting, shared.clock.now, report)
 
 
 def report_reformatted(reporter: Reporter, count: int) -> None:

@@ -18,7 +18,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES, MESSAGES
-from sardonyx.publishing.intake.seen_records import DeliveredRecords
+from sardonyx.publishing.intake.seen_records import DeliveredRecords, SeenRecords, SnapshotRecords
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.joins import Input, SourceProgress
@@ -51,7 +51,6 @@ _RECOVERY_SECONDS = 3.0
 _OVERDUE_SECONDS = 30.0
 """A source has a backlog if it has not caught up for so long, beyond two polling intervals."""
 _CLOSE_SECONDS = 5.0
-_RECORDS_ADVICE = "set `events: true` for the stream; otherwise set the source's `skip_repeated_records: true`"
 _STUCK_SECONDS = 3600.0
 """A source is stuck if it has not moved for so long, beyond two intervals. A clock that is set does not count."""
 _STUCK = "it reports no error, but has neither brought a document nor caught up for more than an hour"
@@ -120,7 +119,7 @@ class Runner:
         self.extractor, self._masker = extractor, masker or Masker()
         self._source: Source | None = None
         self._ignore_formatting = ignore_formatting
-        self._records: DeliveredRecords | None = None
+        self._records: SeenRecords | None = None
         self.notifies_backlog, self._is_added, self._tenancy = notifies_backlog, is_added, tenancy
         self._first_poll: FirstPoll | None = None
         self._threads = OwnThreads(f"source {name}")
@@ -203,7 +202,11 @@ class Runner:
                 watch(decoder, context.reporter)
                 if decoder.may_skip_records:
                     own = record_source(context, ignore_formatting=self._ignore_formatting)
-                    self._records = DeliveredRecords(own, decoder.record_key)
+                    if self.poll_seconds is None:
+                        self._records = DeliveredRecords(own, decoder.record_key)
+                    else:
+                        has_events = shared.intake.has_events(self.stream)
+                        self._records = SnapshotRecords(own, decoder.record_key, has_events=has_events)
             self._source = self._make(context)
             self._named = tuple(self._source.other_streams)
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
@@ -238,8 +241,10 @@ class Runner:
                     await self._tell_of_new_streams(source)
                     await self.reporter.stored()  # after this batch, the source could not find a loss again
                     self._follow_inputs(source)
-                    await self._publish(source, batch)
+                    await self._publish(batch)
                     memory.note(batch.marks)
+                    if batch.marks and isinstance(self._records, SnapshotRecords):
+                        await _written(memory.save_items)  # an older snapshot must not be compared with this one
                     await self._in_time(source, "acknowledge a batch", source.acknowledge(batch))
                     problem = batch.problem or problem
                     if self.poll_seconds is None:
@@ -429,26 +434,27 @@ class Runner:
                 reading.cancel()
                 await asyncio.wait([reading], timeout=_CLOSE_SECONDS)
 
-    async def _publish(self, source: Source, batch: MessageBatch) -> None:
-        """While the service is busy or a link fails, the batch waits, and the source is asked for nothing more."""
-        decoder, extractor, duplicates = self._decoder, self.extractor, 0
-        messages = [self._shared.intake.events.named(each, self.stream) for each in batch.messages]
-        if extractor is None:
-            duplicates = await self._commit(messages, batch)
-        elif messages:
-            async for files in extractor.portions(messages, self._note_retry):
-                duplicates += await self._commit(files, batch)
-        # Polled records are mostly snapshots, but pushed records may as well be events.
-        skips = False if decoder is None or decoder.reader.record is None else decoder.skips_repeated_records
-        are_expected = self.poll_seconds is not None if skips is None else skips
-        advice = _RECORDS_ADVICE if skips is None and source.duplicates_advice else source.duplicates_advice
-        are_expected |= extractor is not None and extractor.expects_duplicates
-        events = self._shared.settings.stream(self.stream).events
-        is_undecided = skips is None and events is None
-        if duplicates and is_undecided and advice and not are_expected:
-            self.health.warn(f"records that equal earlier ones were dropped. If they are new events, {advice}")
-        may_be_events = self.poll_seconds is None and events is not False and not is_undecided
-        self.health.note_duplicates(duplicates, None if are_expected else advice, may_be_events=may_be_events)
+    async def _publish(self, batch: MessageBatch) -> None:
+        """While the service is busy or a link fails, the batch waits, and the source is asked for nothing more.
+
+        The records of a polled batch are one snapshot.
+        """
+        if not (messages := [self._shared.intake.named(each, self.stream) for each in batch.messages]):
+            return
+        if (snapshot := self._records if isinstance(self._records, SnapshotRecords) else None) is not None:
+            snapshot.discard()
+            await asyncio.to_thread(snapshot.begin)
+            snapshot.note_faults(messages)
+        if self.extractor is None:
+            self.health.duplicates += await self._commit(messages, batch)
+        else:
+            async for files in self.extractor.portions(messages, self._note_retry):
+                if snapshot is not None:
+                    snapshot.note_faults(files)
+                self.health.duplicates += await self._commit(files, batch)
+        if snapshot is not None:
+            snapshot.end()
+            await _written(snapshot.save)
 
     async def _commit(self, messages: Sequence[Message | Document], batch: MessageBatch) -> int:
         """Publish messages of a batch; returns the number of duplicates."""
@@ -458,7 +464,7 @@ class Runner:
         mark = None if first_poll is None or first_poll.is_over else first_poll.mark
         # A fault may last. If such a batch counted as progress, the source's hold would never end.
         inputs = self._inputs if batch.is_in_order or (batch.is_progress and batch.problem is None) else {}
-        checked, records = set[int](), self._records
+        records = self._records
         while messages:
             try:
                 if records is not None:
@@ -467,12 +473,12 @@ class Runner:
                     duplicates = await self._shared.intake.publish(
                         messages, self.stream or None, batch.policy, before=batch.before_commit, decoder=self._decoder,
                         is_polled=self.poll_seconds is not None, mark=mark, inputs=inputs,
-                        is_in_order=batch.is_in_order, checked=checked,
+                        is_in_order=batch.is_in_order,
                         backlog_since=self._backlog_since() if mark is None else None,
                         select=None if records is None else records.without_repeats,
                     )  # fmt: skip
                     if records is not None:
-                        await _written(records.commit)
+                        await _written(records.save)
             except BusyError:
                 attempts += 1
                 await asyncio.sleep(_BUSY.seconds(attempts))
@@ -530,7 +536,6 @@ class Runner:
                 _logger.warning("the state of %s cannot be saved: %s", self.health.name, cause)
 
     async def _close(self) -> None:
-        self.health.log_duplicates(is_last=True)
         try:
             if self._source is not None:
                 with self._threads.used_by(self._source):

@@ -137,10 +137,10 @@ class SourceSettings(Settings, frozen=True):
     stream_column: str | None = Field(
         default=None, description="The stream of each document, as a column or expression."
     )
-    key_is_id: bool | None = Field(
-        default=None,
-        description="For Kafka: whether the key is the id of a record without the header `document-id`, as in the "
-        "service. By default topic, partition and offset are the id.",
+    key_is_id: bool = Field(
+        default=False,
+        description="For Kafka: whether the key is the id of a record without the header `document-id`. By default "
+        "topic, partition and offset are the id.",
     )
 
     @model_validator(mode="before")

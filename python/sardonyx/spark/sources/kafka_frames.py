@@ -93,9 +93,10 @@ def headers_of(records: DataFrame, *, with_times: bool) -> Column:
 
 
 def read_task(default_stream: str | None, joins: JoinSettings, limits: Limits) -> ReadTask:
-    """The task that reads keys and headers for Spark's own matching and joins."""
+    """The task that reads keys and headers for Spark's own matching and joins. Give it a key only if that is an id."""
     dated = frozenset(joins.timestamps or ())
-    return ReadTask(MessageReader(default_stream, dated, refuses_unreadable_time=False, empty_fault=None), limits)
+    reader = MessageReader(default_stream, dated, key_is_id=True, refuses_unreadable_time=False, empty_fault=None)
+    return ReadTask(reader, limits)
 
 
 def transport_time(joins: JoinSettings) -> Column:

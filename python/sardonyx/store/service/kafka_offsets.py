@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Literal
 
 import sqlalchemy as sa
 
@@ -13,26 +12,21 @@ from sardonyx.store.tables import source_item
 
 __all__ = ["load", "save"]
 
-Kind = Literal["offsets", "fetched"]
-"""The store has all records before the `offsets`, and may have those before the `fetched` offsets.
-
-`kafka:KIND` marks rows of `source_item` whose `stream` names a consumer group and a topic, and whose `item` is the
-topic's id."""
+_SOURCE_ID = "kafka:offsets"
+"""Marks rows of `source_item` whose `stream` names a consumer group and a topic, and whose `item` is the topic's id."""
 
 
-def load(store: Store, group: str, topic: str, kind: Kind = "offsets") -> dict[str, dict[int, int]]:
+def load(store: Store, group: str, topic: str) -> dict[str, dict[int, int]]:
     """The offsets that were saved for a group and a topic, by topic id and partition."""
-    key = {"source_id": f"kafka:{kind}", "stream": f"{group} {topic}"}
+    key = {"source_id": _SOURCE_ID, "stream": f"{group} {topic}"}
     statement = sa.select(source_item.c.item, source_item.c.mark).filter_by(**key)
     with store.reading() as connection:
         return {topic_id: dict(json.loads(mark)) for topic_id, mark in connection.execute(statement)}
 
 
-def save(
-    store: Store, group: str, topic: str, topic_id: str, offsets: Mapping[int, int], kind: Kind = "offsets"
-) -> None:
+def save(store: Store, group: str, topic: str, topic_id: str, offsets: Mapping[int, int]) -> None:
     """Save offsets of a topic, by partition."""
-    key = {"source_id": f"kafka:{kind}", "stream": f"{group} {topic}", "item": topic_id}
+    key = {"source_id": _SOURCE_ID, "stream": f"{group} {topic}", "item": topic_id}
     mark = json.dumps(sorted(offsets.items()))
     with store.writing() as connection:
         if not connection.execute(sa.update(source_item).filter_by(**key).values(mark=mark)).rowcount:

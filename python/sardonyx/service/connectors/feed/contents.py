@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from urllib.parse import urljoin
@@ -17,7 +18,7 @@ from sardonyx.inputs.json_records import JSON_IS_OFF
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint, shortened, was_wrapped
+from sardonyx.publishing.identity import fingerprint, has_stated_id, shortened, was_wrapped
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.sources.context import Context
@@ -32,12 +33,10 @@ _UNPACKED_DOCUMENTS = 2
 
 @dataclass(slots=True)
 class Contents:
-    """Entries and documents by fingerprint, in the order of the response."""
+    """Entries and documents by fingerprint, in the order of the response. Equal events have `numbered` keys."""
 
     entries: dict[str, tuple[Entry, Profile]] = field(default_factory=dict)
     documents: dict[str, Document] = field(default_factory=dict)
-    keys: list[str] = field(default_factory=list)
-    """The keys of `documents` in their order, with repeats."""
     envelopes: dict[str, tuple[bytes | str, dict[str, Document]]] = field(default_factory=dict)
     """By name, each member of an archive that was unwrapped, with its part of `documents`."""
     is_document: bool = False
@@ -105,7 +104,7 @@ class ContentsReader:
 
     def _read(self, response: Response, name: str, *, may_be_feed: bool) -> Contents:
         contents = Contents()
-
+        counts = Counter[str]()
         has_records = self._files.record is not None
 
         def add(payload: bytes, suffix: str, content_type: str | None = None) -> None:
@@ -118,9 +117,8 @@ class ContentsReader:
             keys = [fingerprint(payload if contents.is_document else each.payload or b"") for each in documents]
             if (masked := self._mask(decoded)) is not decoded:
                 documents = self._intake.read(Message(masked, name + suffix), self._stream, FILES)
-            own = dict(zip(keys, documents, strict=True))
+            own = dict(self._numbered(key, each, counts) for key, each in zip(keys, documents, strict=True))
             contents.documents |= own
-            contents.keys += keys
             if suffix and any(map(was_wrapped, documents)):
                 contents.envelopes[name + suffix] = decoded, own
 
@@ -153,6 +151,17 @@ class ContentsReader:
                 else:
                     contents.errors.append(f"{name}{suffix}: {error}")
         return contents
+
+    def _numbered(self, key: str, document: Document, counts: Counter[str]) -> tuple[str, Document]:
+        """The key and the document, which differ from those of equal events that came earlier in the response."""
+        if has_stated_id(document) or not self._intake.has_events(self._stream):
+            return key, document
+        counts[key] += 1
+        if (count := counts[key]) == 1:
+            return key, document
+        is_named_by_content = document.document_id.endswith(key)
+        name = shortened(f"{document.document_id}~{count}") if is_named_by_content else document.document_id
+        return f"{key}~{count}", replace(document, document_id=name)
 
     def _add_feed(self, contents: Contents, payload: bytes, url: str, content_type: str | None) -> bool:
         """Whether the payload is a feed."""

@@ -99,7 +99,6 @@ class NumberedSettings(PolledSettings, frozen=True):
 class NumberedSource(Source):
     """Publishes the files in their order. Its mark is the number of the next file."""
 
-    duplicates_advice = None
     timeout_seconds = None  # each request has a timeout
 
     def __init__(self, settings: NumberedSettings, context: Context) -> None:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from sardonyx.service.connectors.feed.articles import Article, may_be_warning
 from sardonyx.service.connectors.feed.contents import Contents
 from sardonyx.service.connectors.feed.novelty import Comparison
+from sardonyx.service.connectors.feed.versions import Versions
 from sardonyx.service.sources.context import Context
 from sardonyx.store import seen
 from sardonyx.store.once import digest_of
@@ -37,6 +38,8 @@ class Sorted(NamedTuple):
     """What is stored without notifying."""
     overlaps: bool
     """Whether the response has an entry of the last poll under another fingerprint."""
+    restored: Mapping[str, int]
+    """The entries that have changed back; see `Versions.restored`."""
 
 
 class Sorter:
@@ -47,6 +50,8 @@ class Sorter:
         self._context, self._memory, self._store = context, context.memory, context.shared.store
         self._withholds, self._ignore_counters, self._has_links = not notify_backlog, ignore_counters, has_links
         self._source = (self._memory.source_id, context.stream)
+        follows_versions = context.shared.intake.has_events(context.stream) and not has_links
+        self._versions = Versions(context) if follows_versions else None
         self._has_logged_rebuild = False
         self._pruned_at: datetime | None = None
         articles = filter(None, map(Article.from_mark, self._memory.present.values()))
@@ -66,9 +71,11 @@ class Sorter:
         marks = {key: each.mark for key, each in articles.items()}
         pending = {key for key in entries if memory.items.get(key) == PENDING}
         known = {key for key in entries if key in memory.items or key in published} - pending
-        if known.issuperset(entries):
-            return Sorted(marks, known, set(), overlaps=False)
         known |= self._returned({key: each for key, each in articles.items() if key not in known})
+        restored = {} if self._versions is None else self._versions.restored(articles, known.difference(published))
+        known.difference_update(restored)
+        if all(key in known and (key in memory.items or key in published) for key in entries):
+            return Sorted(marks, known, set(), overlaps=False, restored={})
         present = memory.present
         others = sorted((key for key in memory.items if key not in entries), key=present.__contains__)
         former = filter(None, (Article.from_mark(memory.items[key]) for key in others))
@@ -88,7 +95,7 @@ class Sorter:
             self._report_undated(comparison.undecided(earlier), resumed_since)
             backlog |= earlier
         known |= rebuilt
-        return Sorted(marks, known, backlog - known, bool(rebuilt) or comparison.has_edits)
+        return Sorted(marks, known, backlog - known, bool(rebuilt) or comparison.has_edits, restored)
 
     def remember(self, forgotten: Mapping[str, str]) -> None:
         """Take the marks that `Memory` has dropped. An entry without a date may be a new event when it returns."""

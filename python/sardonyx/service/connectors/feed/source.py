@@ -29,7 +29,8 @@ from sardonyx.service.connectors.feed.articles import ENTRY
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
 from sardonyx.service.connectors.feed.settings import PolledSettings
-from sardonyx.service.connectors.feed.sorting import PENDING, Sorter
+from sardonyx.service.connectors.feed.snapshots import Snapshots
+from sardonyx.service.connectors.feed.sorting import PENDING, Sorted, Sorter
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.sources.context import Context
@@ -80,15 +81,6 @@ class FeedSettings(PolledSettings, frozen=True):
         """The URL without credentials."""
         return public_url(self.feed)
 
-    def check_in(self, name: str, service_settings: Any) -> None:
-        """Raise `SettingsError` if a record that the next response has again may or may not be a new event."""
-        super().check_in(name, service_settings)
-        if self.record is not None and self.skip_repeated_records is None and service_settings.stream(name).events:
-            raise self._refusal(
-                "in a stream of events, set skip_repeated_records: true if a response lists earlier events again, or "
-                "false if all records of a changed response are new"
-            )
-
     def source(self, context: Any) -> Source:
         """The source that polls the URL."""
         return FeedSource(self, context)
@@ -109,7 +101,6 @@ class FeedSource(Source):
     Otherwise the entries carry the documents or link to them, as those of public alerts do.
     """
 
-    duplicates_advice = None
     timeout_seconds = None  # each request has a timeout, and waiting for a host or a worker is no fault
 
     def __init__(self, settings: FeedSettings, context: Context) -> None:
@@ -129,13 +120,13 @@ class FeedSource(Source):
         self._has_checked_version, self._was_polled = False, self._memory.was_polled
         self._record, self._ignores_formatting = settings.record, settings.ignore_formatting
         self._repeats_records = settings.skip_repeated_records is False
-        self._has_events = context.stream in context.shared.settings.event_streams
+        self._has_events = self._intake.has_events(context.stream)
         self._every = timedelta(seconds=seconds)
         tenant = "" if context.tenancy is None else context.tenancy.prefix
         self._fetcher = settings.fetcher(pool, settings.feed, tenant)
         self._id = self._memory.source_id.removeprefix(tenant)
         """Names its documents, whose readers must not learn of the tenant."""
-        decoder = self._intake.decoder(self._name, context.stream, settings.record, settings.skip_repeated_records)
+        decoder = self._intake.decoder(self._name, settings.record, settings.skip_repeated_records)
         decoder.mask = self._mask = context.masker
         watch(decoder, context.reporter)
         self._warn, self._mask_error = decoder.warn, context.masker.secrets.mask
@@ -148,6 +139,7 @@ class FeedSource(Source):
             ignore_counters=settings.ignore_counters,
             has_links=self._contents.linked_format is not None,
         )
+        self._snapshots = Snapshots(context)
         self._losses = Losses(context.reporter)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}
@@ -200,14 +192,11 @@ class FeedSource(Source):
             return self._whole(version, {self._id: document.payload})
         if self._repeats_records and not contents.entries:
             records = {f"{self._id}#{key}": each.payload for key, each in contents.documents.items()}
-            if self._has_events:
-                keys = zip(numbered(contents.keys), contents.keys, strict=True)
-                records = {f"{self._id}#{name}": contents.documents[key].payload for name, key in keys}
             return self._whole(fingerprint(response.payload), records)
         return self._parts(contents, known, response.url)
 
     def _parse_json(self, response: Response, extract: str) -> dict[str, Extracted]:
-        """The JSON messages of a response, each by the hash of its document, or else of its own text."""
+        """The JSON messages of a response, by their hashes. Without events, only their documents count."""
 
         def skip(suffix: str, reason: str) -> None:
             self._warn(f"{self._name + suffix!r} is skipped: {reason}")
@@ -217,28 +206,35 @@ class FeedSource(Source):
         for each in found:
             if isinstance(each.content, DocumentError) and not (each.suffix and each.message):
                 raise each.content
-        if self._has_events:  # the rest of a message, or its place, may be all that tells two events apart
+        # The rest of a message, or its place, may be all that tells two events apart.
+        if self._has_events and all(each.suffix for each in found):
             return dict(zip(numbered(fingerprint(each.message or b"") for each in found), found, strict=True))
-        return {fingerprint(it.content if isinstance(it.content, bytes) else it.message or b""): it for it in found}
+        return {_content_key(each): each for each in found}
 
     async def _messages(self, found: Mapping[str, Extracted]) -> AsyncGenerator[MessageBatch]:
         """The JSON messages that are new. The runner extracts their documents."""
-        name, known = self._id, self._memory.items
+        name = self._id
         if alone := [(key, each) for key, each in found.items() if not each.suffix]:
-            async for batch in self._whole(await self._version(*alone[0]), {name: alone[0][1].message}):
+            key, only = alone[0]
+            # In a stream of events, releases up to 0.7.0 took the hash of the whole message for its version.
+            former = fingerprint(only.message or b"")
+            async for batch in self._whole(await self._version(key, only), {name: only.message}, former):
                 yield batch
         else:
             # Several messages may link to one file.
             repeats = None if self._repeats_records or self._has_events else f"a file of {name}"
+            former_keys = {key: _content_key(each) for key, each in found.items()}
             new = [
-                Message(each.message, f"{name}#{key}", idempotency_key=None if each.name else repeats)
-                for key, each in found.items()
-                if key not in known
+                Message(
+                    found[key].message, f"{name}#{key}", since=since, idempotency_key=None if found[key].name else repeats
+                )
+                for key, since in (await self._work(self._snapshots.unseen, found, former_keys)).items()
             ]
             yield MessageBatch(
                 new, marks=dict.fromkeys(found, _PUBLISHED), policy=FILES, is_backlog=self._is_backlog(found)
             )
             self._memory.retain(found)
+            await self._work(self._snapshots.complete)
 
     async def _version(self, key: str, message: Extracted) -> str:
         """The hash of the file that a changed message links to, or else `key`: a link may be new at every poll."""
@@ -274,12 +270,14 @@ class FeedSource(Source):
             self._intake.repeats.check_unwrapped(self._stream, name, envelope, new)
         return contents, published
 
-    async def _whole(self, now: str, payloads: Mapping[str, bytes | str | None]) -> AsyncGenerator[MessageBatch]:
-        """All documents of a response, by their names, whenever its hash `now` has changed."""
+    async def _whole(self, now: str, payloads: Mapping[str, bytes | str | None], former: str | None = None) -> AsyncGenerator[MessageBatch]:
+        """All documents of a response, by their names, whenever its hash `now`, or a `former` one, has changed."""
         name = self._id
         # The hash of what it said, and the last number of a document when that was published.
         before, _, number = (mark := self._memory.items.get(name, "")).partition(" ")
-        if before != now:
+        if before == former:
+            mark = f"{now} {number}"
+        elif before != now:
             since = int(number or 0)
             # After a change of address, the mark of the last response has another name.
             earlier = [key for key, each in self._memory.present.items() if not each.startswith((ENTRY, PENDING))]
@@ -296,6 +294,7 @@ class FeedSource(Source):
         Failed links are added to `contents.errors`.
         """
         memory, resumed_since = self._memory, self._memory.backlog_since
+        is_damaged = bool(contents.errors) and not contents.entries
         marks, documents, reformatted = await self._work(self._documents, contents, published)
         yield MessageBatch(_oldest_first(documents), policy=FILES, is_backlog=self._is_backlog(contents.documents))
         report_reformatted(self._context.reporter, reformatted)
@@ -308,7 +307,7 @@ class FeedSource(Source):
         new = [each for key, each in reversed(contents.entries.items()) if key not in entries.known]
         failed: dict[str, str] = {}
         if self._contents.linked_format is None:
-            steps = self._entries(new, entries.backlog)
+            steps = self._entries(new, entries)
         else:
             steps = self._follow_links(await self._work(_by_date, new), entries.backlog, url, failed, marks)
         async with aclosing(steps):
@@ -324,40 +323,52 @@ class FeedSource(Source):
         marks |= dict.fromkeys(entries.backlog.intersection(failed), PENDING)
         yield MessageBatch(marks=marks, follows_loss=has_lost)
         self._was_polled = True
-        if forgotten := memory.retain(marks):
+        # What a damaged archive lacks has not left it.
+        if forgotten := memory.retain({*marks, *memory.present} if is_damaged else marks):
             await self._work(self._sorter.remember, forgotten)
+        if not (contents.entries or contents.errors):
+            await self._work(self._snapshots.complete)
 
     def _documents(self, contents: Contents, published: set[str]) -> tuple[dict[str, str | None], list[Document], int]:
         """The marks of a response's documents, the new documents, and how many of these are only reformatted."""
         known, documents = self._memory.items, contents.documents
-        new = {key: each for key, each in documents.items() if key not in known and key not in published}
+        if contents.entries:
+            since = {key: 0 for key in documents if key not in known}
+        else:
+            since = self._snapshots.unseen(documents)
+        new = {key: documents[key] for key in since if key not in published}
         if self._record is None:
-            return dict.fromkeys(documents, _PUBLISHED), list(new.values()), 0
+            return dict.fromkeys(documents, _PUBLISHED), self._snapshots.named(new, since), 0
         marks: dict[str, str | None] = {
             key: known[key]
             if " " in known.get(key, "")
             else f"{_PUBLISHED} {digest_without_formatting(it.payload or b'')}"
             for key, it in documents.items()
         }
-        former = {mark for key, mark in known.items() if key not in documents} if new else set()
+        earlier = self._memory.present if self._has_events else known
+        former = {mark for key, mark in earlier.items() if key not in documents} if new else set()
         reformatted = {key for key in new if marks[key] in former}
         if self._ignores_formatting:
-            return marks, [each for key, each in new.items() if key not in reformatted], 0
-        return marks, list(new.values()), len(reformatted)
+            new = {key: each for key, each in new.items() if key not in reformatted}
+        return marks, self._snapshots.named(new, since), 0 if self._ignores_formatting else len(reformatted)
 
-    async def _entries(self, new: _Entries, backlog: Collection[str]) -> AsyncGenerator[MessageBatch]:
+    async def _entries(self, new: _Entries, entries: Sorted) -> AsyncGenerator[MessageBatch]:
         """Entries as documents, the backlog first."""
         count = max(len(new), 1) if self._intake.orders_polls else _ENTRIES_AT_A_TIME
         for is_backlog in (True, False):
-            own = [each for each in new if (each[0].fingerprint in backlog) == is_backlog]
+            own = [each for each in new if (each[0].fingerprint in entries.backlog) == is_backlog]
             for start in range(0, len(own), count):
-                documents = await self._work(self._as_documents, own[start : start + count], is_backlog=is_backlog)
+                some = own[start : start + count]
+                documents = await self._work(self._as_documents, some, entries.restored, is_backlog=is_backlog)
                 yield MessageBatch(documents, policy=ENTRIES, is_backlog=is_backlog)
 
-    def _as_documents(self, entries: _Entries, *, is_backlog: bool) -> list[Document]:
-        """News gets a longer id if another feed's first poll has stored the same entry without notifying."""
+    def _as_documents(self, entries: _Entries, restored: Mapping[str, int], *, is_backlog: bool) -> list[Document]:
+        """An entry gets a longer id if it is `restored`, or if another feed's first poll has withheld it."""
         masked = ((replace(entry, parts=(self._mask(entry.payload),)), profile) for entry, profile in entries)
         documents = [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in masked]
+        for at, (entry, _) in enumerate(entries):
+            if (number := restored.get(entry.fingerprint)) is not None:
+                documents[at] = replace(documents[at], document_id=shortened(f"{documents[at].document_id}~{number}"))
         if is_backlog or not self._was_polled:
             return documents
         lookup = self._intake.references.lookup
@@ -456,6 +467,11 @@ class FeedSource(Source):
             # Publishing it makes a dead letter, with the reason.
             return [Document(shortened(name), self._mask(response.payload), self._stream)]
         return await self._work(self._intake.not_published_whole, self._stream, link, response.payload, found)
+
+
+def _content_key(message: Extracted) -> str:
+    """The hash of the document of a JSON message, or else of the message."""
+    return fingerprint(message.content if isinstance(message.content, bytes) else message.message or b"")
 
 
 def _by_date(entries: _Entries) -> _Entries:

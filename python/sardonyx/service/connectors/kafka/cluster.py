@@ -54,9 +54,4 @@ def site_of(settings: ServiceSettings) -> Site | None:
         site = SiteSettings.read(settings.site)
     except SettingsError as error:
         raise SettingsError(f"site: {error.message}") from None
-    if site.key_is_id and settings.event_streams:
-        raise SettingsError(
-            f"streams.{min(settings.event_streams)}.events needs `key_is_id: false` in {settings.site}, and at each "
-            "site where such events are published: equal events with one key would come under one id"
-        )
     return Site(site, Cluster(f"{settings.site}: clusters.{site.site}", site.clusters[site.site]))

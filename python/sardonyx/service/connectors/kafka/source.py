@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 
-from sardonyx.inputs.messages import NAME, Message, MessageReader
+from sardonyx.inputs.messages import NAME, MessageReader
 from sardonyx.kafka import completion
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
@@ -49,8 +49,6 @@ class KafkaLink(Source):
 class TopicSource(KafkaLink):
     """Reads one topic. Records that come again after a crash are duplicates, which the store drops."""
 
-    duplicates_advice: str | None = "give each record its own header document-id, or set the stream's `events`"
-
     def __init__(
         self, context: Context, cluster: Cluster, topic: str, group: str, skips_history_as: str | None
     ) -> None:
@@ -65,9 +63,7 @@ class TopicSource(KafkaLink):
         self._messages = context.shared.intake.message_reader(MessageReader(), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
-        self._events, self._filtered = context.shared.intake.events, context.shared.intake.references.streams.filtered
-        self._fetched: dict[str, dict[int, int]] = {}
-        """By topic id and partition, the offset before which a record may have been published already."""
+        self._filtered = context.shared.intake.references.streams.filtered
         self._reader = Reader(self._connection, topic, group, context.shared.clock.now)
         self._producer: Producer = Prefilter(
             self._connection, topic, context.marks, context.shared.intake.has_deadlines
@@ -114,9 +110,6 @@ class TopicSource(KafkaLink):
         if of_spark is not None and of_spark.options.group == self._group:
             stored, follows_spark = {str(of_spark.topic_id): dict(of_spark.offsets)}, True
             self._reader.has_lost |= bool(new_loss(of_spark, self._marks))
-        self._fetched = await asyncio.to_thread(kafka_offsets.load, store, self._group, self._topic, "fetched")
-        for topic_id, offsets in stored.items():
-            self._note_fetched(topic_id, offsets)
         await self._connection.call(self._reader.open, is_first, stored, follows_spark)
         self._saved = None
         await self.save_offsets(self._reader.position)
@@ -126,7 +119,7 @@ class TopicSource(KafkaLink):
             await asyncio.to_thread(outbox.note_joined, store, name)
 
     def _batch(self, records: Sequence[Received]) -> MessageBatch:
-        messages = self._without_blame_for_rereads(list(map(self._message, records)), records)
+        messages = [read_record(self._messages, each, self._topic).message for each in records]
         if self.partitions:
             messages = [each._replace(partition=its.partition) for each, its in zip(messages, records, strict=True)]
         self._filtered.update(
@@ -138,30 +131,6 @@ class TopicSource(KafkaLink):
     def _is_filtered(self, record: Received, /) -> bool:
         """Whether the producer of a record leaves out the documents that no subscription wants."""
         return any(name in _OF_PREFILTER for name, _ in record.headers or ())
-
-    def _message(self, record: Received) -> Message:
-        return read_record(self._messages, record, self._topic).message
-
-    def _without_blame_for_rereads(self, messages: list[Message], records: Sequence[Received]) -> list[Message]:
-        """The messages of records, of which those that were fetched before are not reported as lost events.
-
-        Intake recognises a redelivery by its timestamp, but where documents state their own time, a message has none.
-        The offsets of such a batch are therefore saved before it is published.
-        """
-        undated = [at for at, each in enumerate(messages) if each.is_known_by_content and each.timestamp is None]
-        topic_id, offsets = self._reader.position
-        fetched = self._fetched.get(topic_id, {})
-        for at in undated:
-            if records[at].offset < fetched.get(records[at].partition, 0):
-                messages[at] = messages[at]._replace(is_known_by_content=False)
-        if any(map(self._events.is_reported, {messages[at].stream or self._stream for at in undated})):
-            self._note_fetched(topic_id, offsets)
-            kafka_offsets.save(self._store, self._group, self._topic, topic_id, self._fetched[topic_id], "fetched")
-        return messages
-
-    def _note_fetched(self, topic_id: str, offsets: Mapping[int, int]) -> None:
-        known = self._fetched.setdefault(topic_id, {})
-        known |= {partition: max(offset, known.get(partition, 0)) for partition, offset in offsets.items()}
 
     async def save_offsets(self, position: tuple[str, dict[int, int]]) -> None:
         """Note that the store has the records of a topic id before some offsets."""

@@ -83,8 +83,6 @@ class BrokerSource(Source):
         self._has_lost, self._dropped, self._warn_at = False, 0, 0.0
         self._may_have_redeliveries = False
         """Whether the broker has flagged one, or an earlier connection may have left messages unacknowledged."""
-        if settings.drop_equal:
-            self.duplicates_advice = None
 
     async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Connect, and yield what arrives."""

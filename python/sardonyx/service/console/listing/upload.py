@@ -169,22 +169,27 @@ class _Uploading:
     def _named_after_files(self, named: Sequence[tuple[str, Document]]) -> dict[int, Document]:
         """By position, each document whose id is only a hash, with the name of its file as its id.
 
-        A copy gets the id of its original, whatever its file is called, so that it stays a duplicate.
+        A file with a known name and content is a duplicate. In a stream without events, a copy under another name gets
+        the id of its original, so that it is a duplicate too.
         """
         stages, lookup = self._account.stages, Lookup(self._account.store)
         unnamed, keys = dict[int, tuple[Document, int]](), []
         for position, (name, document) in enumerate(named):
             digest, stream = content_id(document.payload or b""), document.stream or ""
-            if name and document.document_id == digest and not lookup.known_ids(stream, [digest]):
+            is_hashed = bool(name) and document.document_id == digest
+            if is_hashed and (stages.intake.has_events(stream) or not lookup.known_ids(stream, [digest])):
                 keys.append(samples.upload_key(digest, stream))
                 read = document if isinstance(document, Incoming) else Incoming(name, document.payload, stream)
                 unnamed[position] = replace(read, document_id=self._as_id(name), repeat_key=keys[-1]), 0
         ids, references = lookup.repeated_ids(keys), References(stages.publishing.population.streams, lookup)
-        identified = zip(unnamed, keys, with_final_ids([*unnamed.values()], FILES, references), strict=True)
-        return {
-            position: replace(final.document, document_id=ids.setdefault(key, final.document.document_id))
-            for position, key, final in identified
-        }
+        renamed = dict[int, Document]()
+        identified = with_final_ids([*unnamed.values()], FILES, references)
+        for position, key, (document, _, _) in zip(unnamed, keys, identified, strict=True):
+            if key in ids and isinstance(document, Incoming) and stages.intake.has_events(document.stream):
+                renamed[position] = replace(document, repeat_key=None)
+            else:
+                renamed[position] = replace(document, document_id=ids.setdefault(key, document.document_id))
+        return renamed
 
     def _revisions(self, documents: Sequence[Document]) -> dict[int, Document]:
         """By position, each document whose stated id is taken, with the longer id that a folder source would give it.

@@ -22,8 +22,8 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
     """A row for each document with the column `matches`; only nulls for a document that is not wanted.
 
     The value is the original one if that fits. A document that cannot be forwarded has a `refusal`, and its record
-    tells the service so. `has_unread_key` says whether the service, reading the source, would have used the key,
-    and `is_dated` whether a header replaces `timestamp`. `outline` is the content type of a value that is one.
+    tells the service so. `is_dated` says whether a header replaces `timestamp`.
+    `outline` is the content type of a value that is one.
     """
     source, has = settings.source, set(documents.columns)
     nothing = sf.lit(None).cast("binary")
@@ -39,13 +39,12 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         "document_id": sf.col("document_id"),
         "timestamp": sf.col("timestamp"),
         "key": key if source.key_is_id else nothing,
-        "headers": _headers(documents, settings, own),
+        "headers": _headers(documents, settings, own, key),
         "original": sf.when(sf.col("matches.content_type").isNull(), original),
         "outline": sf.col("matches.content_type"),
         "decoded": sf.col("matches.payload"),
         "failure": failure,
         "is_dated": _has(own, "timestamp"),
-        "has_unread_key": (sf.length(key) > 0) & ~_has(own, "document-id"),
     }
     rows = documents.select(*(sf.when(is_sent, column).alias(name) for name, column in sent.items()))
 
@@ -80,12 +79,11 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         sf.when(sf.col("failure").isNotNull(), sf.struct("document_id", "failure.message")).alias("refusal"),
         "timestamp",
         "is_dated",
-        "has_unread_key",
         sf.when(sf.col("failure").isNull(), sf.col("outline")).alias("outline"),
     )
 
 
-def _headers(documents: DataFrame, settings: PipelineSettings, own: Column) -> Column:
+def _headers(documents: DataFrame, settings: PipelineSettings, own: Column, key: Column) -> Column:
     """What the source implies, then the message's `own` headers, then what the settings say: the last header counts."""
     source, name, timestamp = settings.source, sf.col("document_id"), _iso_timestamp(documents)
     implied, settled = {}, {"stream": sf.col("stream")}
@@ -95,6 +93,8 @@ def _headers(documents: DataFrame, settings: PipelineSettings, own: Column) -> C
         if "suffix" in documents.columns:
             name, settled[PART] = name.substr(sf.lit(1), sf.length(name) - sf.length("suffix")), sf.col("suffix")
         implied[NAME] = implied["idempotency-key"] = name
+        if source.key_is_id:
+            implied["document-id"] = key
     if source.is_of_transport("timestamp"):
         # With `arrival-time`, the time yields to `joins.timestamps` of the service.
         implied["timestamp"] = implied["arrival-time"] = sf.when(~_has(own, "timestamp"), timestamp)

@@ -42,7 +42,6 @@ class Prefilter:
         # The store does not say which profiles the service uses, and too many documents do no harm.
         names = dict.fromkeys([*Profile.names(), settings.source.profile, *settings.prefilter_profiles])
         self._profiles = [Profile.load(name) for name in names if name]
-        self._warns_of_keys = settings.source.key_is_id is None and settings.source.is_of_transport("document_id")
         assert settings.subscriptions is not None
         self.filters = FilterSource(settings.subscriptions, self._profiles)
         """What the batches are matched with."""
@@ -79,16 +78,10 @@ class Prefilter:
         records = forwarded_records(documents, self._settings).persist()
         try:
             totals = ["count(*) documents", "count(value) - count(refusal) - count(outline) handed_over"]
-            totals += ("count(refusal) dead_letters", "count(outline) outlines", "count_if(has_unread_key) keys")
+            totals += ("count(refusal) dead_letters", "count(outline) outlines")
             counts: dict[str, int] = records.selectExpr(*totals).collect()[0].asDict()
             if not counts["outlines"]:
                 del counts["outlines"]
-            if counts.pop("keys") and self._warns_of_keys:
-                self._warns_of_keys = False
-                _LOG.warning(
-                    "records have keys, which the service would take for document ids, and by which it would recognise "
-                    "retries. Set source.key_is_id to true for that, or to false to confirm ids from offsets"
-                )
             if counts["dead_letters"]:
                 for (refusal,) in records.select("refusal").dropna().take(_LOGGED):
                     _LOG.warning("document %r is not handed over: %s", *refusal)

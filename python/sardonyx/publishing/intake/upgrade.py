@@ -1,0 +1,69 @@
+"""`FormerIds`: recognises what a release up to 0.7.0 has stored under a hash of its content, or under a Kafka key."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime, timedelta
+
+from sardonyx.inputs.file_keys import modified_s
+from sardonyx.model import Document
+from sardonyx.publishing.identity import has_stated_id
+from sardonyx.publishing.intake.deduplication import with_final_ids
+from sardonyx.publishing.intake.policy import MESSAGES
+from sardonyx.publishing.references import References
+from sardonyx.store import Store, sources
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.samples import upload_key
+
+__all__ = ["FormerIds"]
+
+_RETRIES = timedelta(hours=1)
+"""For so long after the upgrade, a request may be the retry of one that the earlier release has not answered."""
+_CLOCK_ERROR = timedelta(days=1)
+"""The clock of a Kafka producer may be so far ahead."""
+
+
+class FormerIds:
+    """Thread-safe; the methods may block, unless they say so. Only input from before the upgrade is looked up."""
+
+    def __init__(self, store: Store, references: References, now: Callable[[], datetime]) -> None:
+        self._queries = Queries(store)
+        self._references = references
+        self._now = now
+        self._upgraded_at = sources.content_ids_until(store)
+        self.keys_until = self._upgraded_at and self._upgraded_at + _CLOCK_ERROR
+        """For `MessageReader.former_keys_until`."""
+
+    def may_know(self, idempotency_key: str) -> bool:
+        """Whether an upload with a key may have been sent before the upgrade too. Does not block."""
+        if self._upgraded_at is None:
+            return False
+        if (file_s := modified_s(idempotency_key)) is not None:
+            return file_s <= self._upgraded_at.timestamp()
+        return self._now() < self._upgraded_at + _RETRIES
+
+    def uploaded(self, documents: Sequence[Document]) -> bool:
+        """Whether the store has a document of one upload under the id that the hash of that upload gives it."""
+        stream = documents[0].stream or ""
+        lookup = self._references.lookup
+        ids = [each.document_id for each in documents if not has_stated_id(each)]
+        return bool(lookup.known_ids(stream, ids) or lookup.known_repeat_keys(upload_key(each, stream) for each in ids))
+
+    def consumed(self, records: Sequence[tuple[Document, datetime]]) -> list[bool]:
+        """Whether the store has these very records, which come with their keys as ids and with their own times.
+
+        An equal record with the same key is another event if it was sent later.
+        """
+        named = with_final_ids([(document, 0) for document, _ in records], MESSAGES, self._references)
+        return [
+            not final.is_new and self._has(final.document, sent)
+            for final, (_, sent) in zip(named, records, strict=True)
+        ]
+
+    def _has(self, document: Document, sent: datetime) -> bool:
+        for number, stored in self._references.lookup.by_ids(document.stream, [document.document_id]).values():
+            if stored.arrival is not None and sent <= stored.arrival:
+                return True
+            known = None if document.timestamp is None else self._queries.document(number)
+            return known is not None and known.timestamp == document.timestamp
+        return False
