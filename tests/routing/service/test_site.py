@@ -10,7 +10,6 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-import yaml
 
 from sardonyx import Broker, Document, Subscription, routing
 from sardonyx.errors import SettingsError
@@ -213,18 +212,3 @@ def test_a_transformation_that_is_edited_in_an_outage_gets_the_waiting_document(
         subscribe("name")
         with sites.running("a"):
             until(lambda: "<name>N</name>" in client.get("/v1/notifications").text, "the new result")
-
-
-def test_events_need_sites_that_take_no_key_for_an_id(tmp_path, cluster):
-    sites, streams = Sites(tmp_path, cluster[0], [("a", "b")]), {"doors": {"events": True}}
-    file = Path(site_file(sites, "a"))
-    with pytest.raises(SettingsError, match="events needs `key_is_id: false`"):
-        make_service(tmp_path, site=file, streams=streams)
-    file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"key_is_id": False}))
-    with client_of(service := make_service(tmp_path, site=file, streams=streams)):
-        until(lambda: service.sources() and not service.stages.supervisor.disconnected, "the connection")
-        for second in "12":  # from another site, which takes keys for ids
-            headers = {"document-id": "door-1", "stream": "doors", "timestamp": f"2026-05-04T10:00:0{second}Z"}
-            sites.admin.send(sites.settings["a"].topic("matched"), [("door-1", "<open/>")], headers=headers)
-        until(service.dead_letters, "the report")
-        assert "`key_is_id: false` at the site where it was published" in service.dead_letters()[0].message

@@ -11,7 +11,6 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
-from sardonyx.inputs.messages import Message
 from sardonyx.kafka.records import Received
 from sardonyx.routing.records import SERVICE
 from sardonyx.routing.shards import header
@@ -36,8 +35,6 @@ def mark(service_id: str, arrival: datetime) -> str:
 class Receiver(TopicSource):
     """Reads the topic `matched`, and notes what it brings, so that the exporter does not send that back."""
 
-    duplicates_advice = None
-
     def __init__(self, context: Context, site: Site, group: str, has_offsets: asyncio.Event) -> None:
         # What `matched` holds before the first registration was matched for others.
         super().__init__(context, site.cluster, site.settings.topic("matched"), group, site.settings.site)
@@ -60,11 +57,6 @@ class Receiver(TopicSource):
 
     def _is_filtered(self, _record: Received, /) -> bool:
         return True
-
-    def _message(self, record: Received) -> Message:
-        # Unless a service has published a document, a site may have made its id of a key that names a sensor.
-        is_of_service = header(record, "source").startswith(SERVICE.encode())
-        return super()._message(record)._replace(is_known_by_content=not is_of_service)
 
     def _has_expired(self, record: Received) -> bool:
         """Whether a record is the service's own document, and older than `keep_days`.
