@@ -49,7 +49,9 @@ def line_of(document: Document, place: str, idempotency_key: str | None = None) 
         text = decode(payload)
         payload = f"\ufeff{text}" if payload.startswith(b"\xef\xbb\xbf") else text  # UTF-8 is stored as it was
     moment = document.timestamp and as_text(document.timestamp)
-    identity = {"idempotency_key": idempotency_key} if idempotency_key else {"document_id": document.document_id or None}
+    identity = (
+        {"idempotency_key": idempotency_key} if idempotency_key else {"document_id": document.document_id or None}
+    )
     fields = {"payload": payload, **identity, "timestamp": moment}
     return Line(document.stream or "", place, json.dumps(fields, ensure_ascii=False).encode(errors="backslashreplace"))
 

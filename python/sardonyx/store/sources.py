@@ -12,10 +12,9 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
-from sardonyx.model import DeadLetter, Document
 from sardonyx.store import seen
 from sardonyx.store.charsets import charset_of
-from sardonyx.store.documents import Origin, quarantine
+from sardonyx.store.documents import Origin
 from sardonyx.store.store import Store
 from sardonyx.store.tables import dead_letter, document, source, source_item, subscription
 from sardonyx.store.withholding import SourceKey

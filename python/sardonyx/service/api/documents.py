@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
-from itertools import chain, islice, repeat
+from itertools import islice
 from typing import Annotated, Any
 
 import pyarrow as pa
@@ -15,10 +13,8 @@ from pydantic_core import to_json
 
 from sardonyx._core import concatenated, is_json, json_texts
 from sardonyx.inputs.items import json_array
-from sardonyx.model import Document, is_unicode
+from sardonyx.model import is_unicode
 from sardonyx.publishing.identity import causal_order
-from sardonyx.publishing.intake.columns import as_objects
-from sardonyx.publishing.intake.events import LOST_EVENT
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
@@ -28,7 +24,6 @@ from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
-from sardonyx.store import columns
 from sardonyx.store.columns import PublishedColumns, parts_of
 from sardonyx.store.records import Published
 

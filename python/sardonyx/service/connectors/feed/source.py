@@ -226,7 +226,10 @@ class FeedSource(Source):
             former_keys = {key: _content_key(each) for key, each in found.items()}
             new = [
                 Message(
-                    found[key].message, f"{name}#{key}", since=since, idempotency_key=None if found[key].name else repeats
+                    found[key].message,
+                    f"{name}#{key}",
+                    since=since,
+                    idempotency_key=None if found[key].name else repeats,
                 )
                 for key, since in (await self._work(self._snapshots.unseen, found, former_keys)).items()
             ]
@@ -270,7 +273,9 @@ class FeedSource(Source):
             self._intake.repeats.check_unwrapped(self._stream, name, envelope, new)
         return contents, published
 
-    async def _whole(self, now: str, payloads: Mapping[str, bytes | str | None], former: str | None = None) -> AsyncGenerator[MessageBatch]:
+    async def _whole(
+        self, now: str, payloads: Mapping[str, bytes | str | None], former: str | None = None
+    ) -> AsyncGenerator[MessageBatch]:
         """All documents of a response, by their names, whenever its hash `now`, or a `former` one, has changed."""
         name = self._id
         # The hash of what it said, and the last number of a document when that was published.
