@@ -125,9 +125,9 @@ class _Site:
 
     def _as_published(self, lines: str, count: int) -> tuple[DocumentColumns, list[Published]]:
         """What the service has given to its own index for the last request."""
-        given, table = read_columns(lines.encode(), "bills", count), tables.document.c
+        (given, _), table = read_columns(lines.encode(), "bills", count), tables.document.c
         assert given is not None
-        named = identified(given, are_events=False, retry_key=None)
+        named = identified(given, None, are_events=False)
         documents = with_stated_ids(named, given.ids.is_null(), Profile.load("ubl"), Limits())
         newest = sa.select(table.number, table.received_at).order_by(table.number.desc()).limit(count)
         with self._store.reading() as connection:

@@ -25,7 +25,7 @@ from tests.support.kafka_admin import until
 
 @pytest.fixture(scope="module")
 def service(tmp_path_factory):
-    settings = {"limits": {"request_documents": 8}, "streams": {"beats": {"events": True}}}
+    settings = {"limits": {"request_documents": 8}}
     with serving(tmp_path_factory.mktemp("service"), **settings) as process:
         ask(process, "subscriptions/big", {"query": "/order[@total > 100]"})
         yield process
@@ -49,6 +49,19 @@ def test_files_are_published_in_order_and_a_second_run_repeats_nothing(service, 
     assert list(stored(service, "dump").values()) == orders
 
 
+def test_equal_files_and_records_are_separate_documents_until_the_command_is_run_again(service, publish):
+    def count_after(*arguments):
+        assert publish("--stream", "equal", "--record", "door", *arguments).exit_code == 0
+        return len(stored(service, "equal"))
+
+    for name in ("a.xml", "b.xml"):
+        Path(name).write_text("<all><door/><door/></all>")
+    assert count_after("a.xml") == 2
+    assert count_after("--batch-size", "3", "b.xml", "./a.xml") == 4
+    os.utime("a.xml", (1, 1))
+    assert count_after(".") == 6
+
+
 def test_a_refused_document_is_named_and_stops_nothing(service, publish):
     files = {
         "a.xml": b"\xef\xbb\xbf<a>\r\n\xc3\xa9</a>",
@@ -64,13 +77,13 @@ def test_a_refused_document_is_named_and_stops_nothing(service, publish):
     assert stored(service, "files") == {"a.xml": files["a.xml"], "c.xml": "<?xml version='1.0'?><c>é</c>".encode()}
 
 
-@pytest.mark.parametrize(("ids", "count"), [("content", 2), ("unique", 5)])
-def test_lines_keep_their_own_ids_and_streams(service, publish, ids, count):
+@pytest.mark.parametrize("ids", ["content", "unique"])
+def test_lines_keep_their_own_ids_and_streams(service, publish, ids):
     rows = [{"payload": "<b/>", "document_id": "own"}, {"payload": "<c/>", "stream": f"other-{ids}"}]
     lines = "\n".join(["<a/>", "", "<a/>", *map(json.dumps, rows), "{broken"])
     for _ in range(2):
         assert publish("--stream", ids, "--lines", "--ids", ids, input=lines).exit_code == codes.REFUSED
-    assert len(stored(service, ids)) == count
+    assert len(stored(service, ids)) == 5
     assert stored(service, ids)["own"] == b"<b/>"
     assert set(stored(service, f"other-{ids}").values()) == {b"<c/>"}
 

@@ -63,7 +63,7 @@ class Rig:
     def send(self, *payloads: Payload, stream: str = "cap") -> None:
         """Publish as a source of the service does."""
         intake = self.service.intake
-        self.run(intake.publish(messages(*payloads), stream, decoder=intake.decoder("source", stream, None, None)))
+        self.run(intake.publish(messages(*payloads), stream, decoder=intake.decoder("source", None, None)))
 
     def log(self) -> dict[str, list[tuple[str, str, str | None]]]:
         self.run(self.service.write_batches())

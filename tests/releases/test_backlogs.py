@@ -23,7 +23,11 @@ def test_the_service_continues(kind, tmp_path, request, caplog):
     (pair_of_dates,) = (row for row in doubtful if row[0] == "dates in WHERE")  # that release did not order dates
     assert pair_of_dates[1:3] == ["texts", "d16"]
     doubtful.remove(pair_of_dates)
-    assert found == json.loads((FIXTURE / f"{kind}.json").read_text())
+    expected = json.loads((FIXTURE / f"{kind}.json").read_text())
+    for rows in (each["notifications after new documents"] for each in (found, expected)):
+        (letter,) = (row for row in rows if row[1] == "letters")
+        del letter[2:]  # the id of a new file depends on its path
+    assert found == expected
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
     if url:
         assert sql(url, "SELECT schemaname FROM pg_tables WHERE tablename = 'document'") == [("public",)]

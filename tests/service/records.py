@@ -20,6 +20,7 @@ from sardonyx.service.connectors.folder import FolderSettings
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceSettings
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
+from tests.support.databases import sql
 from tests.support.feeds import Poller, serving, stored
 
 KINDS = ["feed", "folder", "queue"]
@@ -46,7 +47,7 @@ def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None,
     """
     (folder := tmp_path / "in").mkdir()
 
-    clock, streams = (None, {}) if after is None else (SimulatedClock(), {"s": {}})
+    clock, streams = (None, {}) if after is None else (SimulatedClock(), {"s": {"keep_days": 30}})
 
     async def run():
         service, notified, last = make(tmp_path, clock, broker=broker or {}, streams=streams), [], 0
@@ -73,6 +74,11 @@ def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None,
         return notified, letters
 
     return asyncio.run(run())
+
+
+def forget_summaries(tmp_path):
+    """Up to release 0.7.0, the store did not say which snapshot of a source was the previous one."""
+    sql(tmp_path / "data" / "sardonyx.db", "DELETE FROM sardonyx_seen WHERE digest = 0")
 
 
 def snapshot(minute, *records):

@@ -30,7 +30,7 @@ from sardonyx.service.problems import Problem
 def test_payloads_are_those_of_the_standard_library(line: bytes, end: bytes) -> None:
     body = b"\n \t" + line + b"\r\n\n" + line + end
     assert count_lines(body, 10) == 2
-    found = [replace(each, payload=as_bytes(each.payload)) for each in read_lines(body, "s", 1000)]
+    found = [replace(each, payload=as_bytes(each.payload)) for each, _ in read_lines(body, "s", 1000)]
     assert found == [Document("", as_bytes(json.loads(line)["payload"]), "s")] * 2
 
 
@@ -57,7 +57,7 @@ def test_a_bad_line_is_named_by_its_number(line: bytes) -> None:
 )
 def test_only_payloads_in_utf8_become_bytes(payload: str, kind: type, ensure_ascii: bool) -> None:
     line = json.dumps({"document_id": "é", "payload": payload}, ensure_ascii=ensure_ascii)
-    (document,) = read_lines(line.encode("utf-8", "surrogatepass"), "s", 100)
+    ((document, _),) = read_lines(line.encode("utf-8", "surrogatepass"), "s", 100)
     assert (document.document_id, type(document.payload), as_bytes(document.payload)) == ("é", kind, as_bytes(payload))
 
 
@@ -72,14 +72,14 @@ def test_columns_have_the_documents_of_the_lines_or_leave_them_alone() -> None:
             at = draw.randrange(len(line) + 1)
             line = line[:at] + draw.choice(["", *'"\\{},: u+d\n\t\r', r"\ud800"]) + line[at + draw.randrange(2) :]
         body = f'{{"payload": "<b/>"}}\r\n \n{line}'.encode()
-        if (columns := read_columns(body, "s", 10)) is not None and not columns.payloads.null_count:
-            lines = [replace(each, payload=as_bytes(each.payload)) for each in read_lines(body, "s", 1000)]
-            columns = identified(columns, are_events=False, retry_key=None)
+        if (read := read_columns(body, "s", 10)) is not None and not read[0].payloads.null_count:
+            lines = [replace(each, payload=as_bytes(each.payload)) for each, _ in read_lines(body, "s", 1000)]
+            columns = identified(read[0], None, are_events=False)
             assert list(columns) == [replace(it, document_id=it.document_id or content_id(it.payload)) for it in lines]
             taken += 1
     assert 1200 < taken < 2200
     assert read_columns(b'{"payload": "<a/>"}\n' * 3, "s", 2) is None
     assert read_columns(b'{"payload": "<a/>", "payload": "<b/>"}', "s", 2) is None
     body = b"""{"payload": "<?xml version='1.0' encoding='latin1'?><a/>"}\n{"payload": "<b/>"}"""
-    assert read_columns(body, "s", 2).payloads.to_pylist() == [None, b"<b/>"]
+    assert read_columns(body, "s", 2)[0].payloads.to_pylist() == [None, b"<b/>"]
     assert read_columns(json.dumps({"payload": "<a/>", "document_id": "x" * 2**21}).encode(), "s", 2) is None

@@ -12,9 +12,13 @@ class _Given(Source):
             yield MessageBatch([each])
 
 
+def topic(skip_repeated_records=False, **options):
+    return SourceSettings(kafka="main", topic="t", skip_repeated_records=skip_repeated_records, **options)
+
+
 async def push(service, messages, **options):
     """Let a new source `queue` of the stream `s` bring each message in a batch of its own."""
-    runner = service.stages.supervisor.add("queue", "s", SourceSettings(kafka="main", topic="t", **options))
+    runner = service.stages.supervisor.add("queue", "s", topic(**options))
     runner._make = lambda _: _Given(messages)
     await runner.open()
     await runner.read()

@@ -62,8 +62,13 @@ REQUESTS: dict[str, Callable[[TestClient, str, Step], object]] = {
 
 
 def test_requests(tmp_path: Path) -> None:
+    """Only a stream without events names documents by their hashes."""
     for current in rounds(CASES):
-        streams = {stream_of(origin, case): step.settings for origin in REQUESTS for case, step in current.items()}
+        streams = {
+            stream_of(origin, case): {**step.settings, "events": False}
+            for origin in REQUESTS
+            for case, step in current.items()
+        }
         service = service_of(tmp_path, streams)
         with client_of(service) as client:
             for origin, send in REQUESTS.items():
@@ -77,7 +82,7 @@ def test_dead_letters(tmp_path: Path) -> None:
     """The payloads are refused whole, for their depth, and are published again once the limit is raised."""
     origins = ("replay", "correction in the console")
     cases = {stream_of(origin, case): own for origin in origins for case, own in CASES.items()}
-    whole = {stream: {**own[-1].settings, "unwrap": False} for stream, own in cases.items()}
+    whole = {stream: {**own[-1].settings, "unwrap": False, "events": False} for stream, own in cases.items()}
     with client_of(service_of(tmp_path, whole, {"depth": 1})) as client:
         for stream, own in cases.items():
             for step in own:

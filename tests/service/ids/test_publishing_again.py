@@ -12,9 +12,8 @@ from fastapi.testclient import TestClient
 from sardonyx import Document, Subscription
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.service import create_app
-from sardonyx.service.contracts import SourceSettings
 from tests.service.conftest import client_of, make
-from tests.service.ids.pushing import push
+from tests.service.ids.pushing import push, topic
 from tests.support.cases.messages import LATIN, UTF8
 from tests.support.containers import zipped
 
@@ -74,7 +73,7 @@ def test_after_the_limit_is_raised(tmp_path, pack, headers, record):
         assert len(service.dead_letters()) == 1
         await service.close()
         service = make(tmp_path)
-        service.stages.supervisor.add("queue", "s", SourceSettings(kafka="main", topic="t", record=record))
+        service.stages.supervisor.add("queue", "s", topic(record=record))
         assert (await service.replay(number)).refused is None
         assert (texts(service), service.dead_letters()) == ([large], [])
         assert service.documents()[0].document_id == ("t-0-0#0" if record else "t-0-0")
@@ -104,7 +103,7 @@ def test_the_event_time_stays(tmp_path, is_deflated, record):
         number = await refuse(service, zlib.compress(body) if is_deflated else body, headers)
         await service.close()
         service = make(tmp_path)
-        service.stages.supervisor.add("queue", "s", SourceSettings(kafka="main", topic="t", record=record))
+        service.stages.supervisor.add("queue", "s", topic(record=record))
         assert service.document((await service.replay(number)).number).timestamp == SENT
         await service.close()
 

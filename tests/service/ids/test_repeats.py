@@ -97,7 +97,7 @@ def test_records_that_move_in_a_dump_get_a_warning(tmp_path, caplog):
 
     async def run():
         settings = FolderSettings(folder=folder, record="r", skip_repeated_records=False)
-        poller = Poller(service := make(tmp_path), "s", settings)
+        poller = Poller(service := make(tmp_path, streams={"s": {"events": False}}), "s", settings)
         for version, (names, warnings) in enumerate((("ab", 0), ("abc", 0), ("xabc", 1))):
             (folder / "dump.xml").write_text(f"<dump>{''.join(f'<r>{name}</r>' for name in names)}</dump>")
             os.utime(folder / "dump.xml", (version, version))

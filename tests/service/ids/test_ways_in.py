@@ -41,7 +41,7 @@ def test_through_the_reader_of_queues(tmp_path):
     reader = service.intake.message_reader(QUEUES, "shop")
     readings = {each.name: reader.read(each.body, header_texts(each.headers.items()), each.name) for each in cases}
     assert [name for name, each in readings.items() if each.ignored] == ["stream", "bad time", "everything"]
-    decoder = service.intake.decoder("queue", "shop", None, None)
+    decoder = service.intake.decoder("queue", None, None)
     with asyncio.Runner() as runner:
         runner.run(service.intake.publish([each.message for each in readings.values()], "shop", decoder=decoder))
         assert_read_alike("queue", *stored_by(service))
@@ -92,27 +92,10 @@ def test_what_cannot_be_inflated_keeps_its_bytes(body, text):
     assert text in message.fault.message
 
 
-@pytest.mark.parametrize(
-    ("events", "skips", "count", "warnings"),
-    [(None, None, 2, 1), (True, None, 6, 0), (False, None, 2, 0), (None, True, 2, 0), (None, False, 6, 0)],
-)
-def test_a_pushed_source_shows_that_it_drops_records_until_the_settings_decide(
-    tmp_path, events, skips, count, warnings
-):
-    async def run():
-        service = make(tmp_path, streams={"s": {"events": events}})
-        messages = [Message(f"<all><door state='{at % 2}'/></all>", str(at)) for at in range(6)]
-        await push(service, messages, record="door", skip_repeated_records=skips)
-        assert (len(service.documents()), len(service.sources()[0].warnings)) == (count, warnings)
-        await service.close()
-
-    asyncio.run(run())
-
-
 @pytest.mark.parametrize("has_first_holder", [True, False], ids=["directly", "behind a prefilter"])
 def test_a_reused_key_notifies_each_wanted_content_once_without_its_first_holder(tmp_path, has_first_holder):
     def records(*bodies):
-        return [MessageReader().read(each, {}, "", key=b"k").message for each in bodies]
+        return [MessageReader(key_is_id=True).read(each, {}, "", key=b"k").message for each in bodies]
 
     async def run():
         service = make(tmp_path)

@@ -7,7 +7,7 @@ import pytest
 
 from sardonyx.service.contracts import Message, MessageBatch, Source, SourceError
 from sardonyx.service.intake.publisher import BusyError
-from sardonyx.service.sources import health, runner
+from sardonyx.service.sources import runner
 from tests.service.conftest import listening, make, soon
 from tests.service.scripted_sources import Given, Queue, errors, ids, service_with
 from tests.support.feeds import Poller, folder_poller
@@ -213,24 +213,16 @@ def test_a_polled_source_backs_off_but_a_folder_keeps_its_interval(tmp_path):
     asyncio.run(test())
 
 
-def test_all_duplicates_are_counted_and_redelivery_gets_no_advice(tmp_path, caplog, monkeypatch):
+def test_redeliveries_are_counted_and_not_reported(tmp_path, caplog):
     def repeat():
         return MessageBatch([Message("<a/>", name) for name in "abc"])
 
     async def test():
-        poller = poller_of(service := make(tmp_path), Scripted(repeat, repeat, repeat, MessageBatch, repeat))
+        poller = poller_of(service := make(tmp_path), Scripted(repeat, repeat, repeat))
         for _ in range(3):
             await poller.look()
-        assert (metric(service, "duplicates_total"), caplog.text.count("duplicates dropped")) == (6, 1)
-        poller.runner.health.log_duplicates(is_last=True)
-        assert "n (stream s): duplicates dropped so far: 6 " in caplog.text
-        assert "its own id" not in caplog.text
-        monkeypatch.setattr(health, "_REDELIVERY_SECONDS", 0)
-        for _ in range(2):
-            await poller.look()
-        poller.runner.health.log_duplicates(is_last=True)
-        assert "so far: 9 " in caplog.messages[-1]
-        assert caplog.messages[-1].endswith("give each message its own id")
+        assert metric(service, "duplicates_total") == 6
+        assert "duplicate" not in caplog.text
         await service.close()
 
     asyncio.run(test())

@@ -1,5 +1,6 @@
 """Every source unpacks and splits in the same way, and publishes a record once."""
 
+import asyncio
 import gzip
 import json
 import re
@@ -12,7 +13,11 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
-from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, snapshot
+from sardonyx.service.contracts import Message
+from tests.service.clock import SimulatedClock
+from tests.service.conftest import make
+from tests.service.ids.pushing import push
+from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, forget_summaries, snapshot
 from tests.support import manual
 from tests.support.containers import zipped
 from tests.support.feeds import reported, stored
@@ -28,8 +33,30 @@ def test_a_record_notifies_once_wherever_it_stands(tmp_path, kind, pack, monkeyp
     assert deliver(tmp_path, kind, payloads, record="situation") == ([[ONE, TWO], [THREE], [], [CHANGED], []], [])
 
 
+SNAPSHOTS = {
+    "feed": {},
+    "folder": {},
+    "queue": {},
+    "folder with a file for each": {"is_renamed": True, "skip_repeated_records": True},
+}
+
+
+@pytest.mark.parametrize("way", SNAPSHOTS)
+def test_a_record_that_changes_back_or_returns_notifies_and_equal_records_count(tmp_path, way):
+    versions = [(ONE, TWO), (CHANGED, TWO), (ONE, TWO), (CHANGED, TWO), (), (ONE, ONE), (ONE, ONE, ONE), (ONE,)]
+    payloads = [snapshot(minute, *records) for minute, records in enumerate(versions)]
+    expected = [[ONE, TWO], [CHANGED], [ONE], [CHANGED], [], [ONE, ONE], [ONE], []]
+    assert deliver(tmp_path, way.split()[0], payloads, record="situation", **SNAPSHOTS[way]) == (expected, [])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_records_that_a_damaged_snapshot_lacks_have_not_left(tmp_path, kind):
+    first, damaged, last = (gzip.compress(snapshot(minute, ONE, TWO)) for minute in range(3))
+    assert deliver(tmp_path, kind, [first, damaged[:30], last], record="situation")[0] == [[ONE, TWO], [], []]
+
+
 @pytest.mark.parametrize(
-    ("skips", "expected"), [(None, [[ONE, ONE], [TWO, ONE]]), (True, [[ONE], [TWO]])], ids=["default", "true"]
+    ("skips", "expected"), [(None, [[ONE, ONE], [TWO, ONE]]), (True, [[ONE, ONE], [TWO]])], ids=["default", "true"]
 )
 def test_a_folder_compares_across_files_only_on_request(tmp_path, skips, expected):
     payloads = [snapshot(0, ONE, ONE), snapshot(1, TWO, ONE)]
@@ -52,10 +79,10 @@ def test_a_feed_can_publish_all_records_of_each_new_snapshot(tmp_path):
         ServiceSettings(streams={"s": {"sources": [{"feed": "https://example.org", "skip_repeated_records": False}]}})
 
 
-@pytest.mark.parametrize(("kind", "letters"), [("feed", 1), ("folder", 1), ("queue", 2)])
-def test_a_malformed_record_is_a_dead_letter_once_for_each_url_file_or_message(tmp_path, kind, letters):
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_malformed_record_that_stays_is_one_dead_letter(tmp_path, kind):
     payloads = [snapshot(minute, ONE, b"<situation>R & D</situation>", TWO) for minute in range(2)]
-    assert deliver(tmp_path, kind, payloads, record="situation") == ([[ONE, TWO], []], ["not_well_formed"] * letters)
+    assert deliver(tmp_path, kind, payloads, record="situation") == ([[ONE, TWO], []], ["not_well_formed"])
 
 
 FORMATTINGS = {
@@ -104,17 +131,19 @@ def test_a_record_that_stays_in_a_folder_outlasts_retention(tmp_path, skips):
     assert deliver(tmp_path, "folder", payloads, **options) == ([[ONE, TWO], [THREE], [TWO]], [])
 
 
-@pytest.mark.parametrize("skips", [None, True])
-def test_a_record_that_a_queue_repeats_outlasts_retention_until_deliveries_have_lacked_it(tmp_path, skips, monkeypatch):
-    async def after(service):
-        service.clock.move(timedelta(days=40))
-        await service.tidy()
-        assert stored(service) == []
+def test_a_pushed_record_outlasts_retention_until_deliveries_have_lacked_it(tmp_path, monkeypatch):
+    async def run():
+        service = make(tmp_path, SimulatedClock(), streams={"s": {"keep_days": 30}})
+        for minute, (records, new) in enumerate(versions):
+            await push(service, [Message(snapshot(minute, *records))], record="situation", skip_repeated_records=True)
+            assert [service.document(each.number).payload for each in stored(service)] == new
+            service.clock.move(timedelta(days=40))
+            await service.tidy()
+        await service.close()
 
     monkeypatch.setattr(decoding, "PORTION_BYTES", 1)
-    payloads = [snapshot(0, ONE, TWO), snapshot(1, THREE, ONE), snapshot(2, ONE, THREE), snapshot(3, TWO, ONE)]
-    options = {"record": "situation", "skip_repeated_records": skips, "after": after}
-    assert deliver(tmp_path, "queue", payloads, **options) == ([[ONE, TWO], [THREE], [], [TWO]], [])
+    versions = [((ONE, TWO), [ONE, TWO]), ((THREE, ONE), [THREE]), ((ONE, THREE), []), ((TWO, ONE), [TWO])]
+    asyncio.run(run())
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -193,6 +222,7 @@ def test_records_that_are_stored_with_their_whole_doctype_do_not_notify_again(tm
                 FileReader, "runs", lambda reader, *given, **more: runs(replace(reader, trims=False), *given, **more)
             )
             yield DOCTYPE + snapshot(0, ONE, TWO)
+        forget_summaries(tmp_path)
         yield DOCTYPE + snapshot(1, ONE, THREE, TWO)
         yield DOCTYPE + snapshot(2, THREE, TWO, ONE)
 
@@ -208,8 +238,7 @@ def test_a_field_with_a_star_publishes_each_item(tmp_path):
 
 
 def test_an_uploaded_record_has_the_id_of_its_form_with_the_whole_doctype(client):
-    url, headers = "/v1/streams/s/documents", {"Content-Type": "application/xml"}
+    url, headers = "/v1/streams/s/documents", {"Content-Type": "application/xml", "Idempotency-Key": "1"}
     first = client.post(url, content=DOCTYPE + ONE, headers=headers).json()
     again, new = client.post(f"{url}?record=situation", content=DOCTYPE + snapshot(0, ONE, TWO), headers=headers).json()
     assert (again["document_id"], again["duplicate"], new["duplicate"]) == (first["document_id"], True, False)
-    assert client.post(url, content=DOCTYPE + TWO, headers=headers).json()["duplicate"]

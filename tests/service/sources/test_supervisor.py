@@ -154,17 +154,6 @@ def test_marks_outlive_a_failure_and_a_restart(tmp_path, caplog):
     assert "duplicates dropped" not in caplog.text
 
 
-def test_duplicates_of_a_pushed_source_are_logged(tmp_path, caplog):
-    async def test():
-        queue = Queue("a", "a")
-        async with listening(service := service_with(tmp_path, queue=queue)):
-            await soon(lambda: not queue.waiting)
-            assert ids(service) == ["a"]
-
-    asyncio.run(test())
-    assert "queue (stream s): duplicates dropped so far: 1 " in caplog.text
-
-
 def test_a_backlog_of_one_connector_delays_no_other(tmp_path):
     may_end = threading.Event()
 

@@ -509,7 +509,7 @@ def test_requests_that_share_a_commit(site, made):
     operator = site.start(streams={"shop": {}, "bills": {"profile": "ubl"}})
     operator.subscribe("all", "/*")
     intake = site.service.stages.intake
-    columns = [intake.read_columns(read_columns(lines(n, 100).encode(), "shop", 100), None) for n in (0, 100)]
+    columns = [intake.read_columns(read_columns(lines(n, 100).encode(), "shop", 100)[0], None) for n in (0, 100)]
     single = [[Document(name, invoice(name), "bills")] for name in "abc"]
     requests = [single[0], columns[0], single[1], single[2], columns[1]]
 
@@ -527,7 +527,7 @@ def test_requests_that_share_a_commit(site, made):
 def test_large_fan_outs_share_the_ids_of_their_subscriptions():
     broker, names = Broker(), [f"{n:0100}" for n in range(500)]
     broker.register_many({"subscription_id": name, "query": "/o"} for name in names)
-    columns = identified(read_columns(lines(0, 100).encode(), "shop", 100), are_events=False, retry_key=None)
+    columns = identified(read_columns(lines(0, 100).encode(), "shop", 100)[0], None, are_events=False)
     before = pa.total_allocated_bytes()
     matches = Matches.of_batch(broker, columns)
     assert pa.total_allocated_bytes() - before < 1_000_000

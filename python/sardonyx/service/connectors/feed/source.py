@@ -221,18 +221,16 @@ class FeedSource(Source):
             async for batch in self._whole(await self._version(key, only), {name: only.message}, former):
                 yield batch
         else:
-            # Several messages may link to one file.
-            repeats = None if self._repeats_records or self._has_events else f"a file of {name}"
+            # If no message has stayed, the links may be signed anew at every poll, and lead to the same files.
+            has_stable_links = self._has_events and not self._memory.present.keys().isdisjoint(found)
+            repeats = None if self._repeats_records or has_stable_links else f"a file of {name}"
             former_keys = {key: _content_key(each) for key, each in found.items()}
-            new = [
-                Message(
-                    found[key].message,
-                    f"{name}#{key}",
-                    since=since,
-                    idempotency_key=None if found[key].name else repeats,
-                )
-                for key, since in (await self._work(self._snapshots.unseen, found, former_keys)).items()
-            ]
+            new = []
+            for key, since in (await self._work(self._snapshots.unseen, found, former_keys)).items():
+                each = found[key]
+                is_distinct = each.name or (self._has_events and not isinstance(each.content, Link))
+                retry_key = None if is_distinct else repeats
+                new.append(Message(each.message, f"{name}#{key}", since=since, idempotency_key=retry_key))
             yield MessageBatch(
                 new, marks=dict.fromkeys(found, _PUBLISHED), policy=FILES, is_backlog=self._is_backlog(found)
             )
