@@ -22,7 +22,7 @@ def test_records(tmp_path: Path, cluster: tuple[str, Line]) -> None:
         for origin in ORIGINS:
             for case, step in current.items():
                 stream, key = stream_of(origin, case), step.given if origin == "record with key" else None
-                streams[stream] = step.settings
+                streams[stream] = {**step.settings, "events": key is None}
                 admin.send(TOPIC, [(key, step.payload)], headers={"stream": stream})
         sent += len(streams)
         service = service_of(tmp_path, streams | {"other": source}, kafka={"main": admin.cluster})

@@ -46,8 +46,8 @@ def table_in(admin):
 
 
 @contextmanager
-def reading(folder, admin, topic, **source):
-    streams = {"shop": {"sources": [{"kafka": "main", "topic": topic, **source}]}, "doors": {"events": True}}
+def reading(folder, admin, topic, events=True, **source):
+    streams = {"shop": {"sources": [{"kafka": "main", "topic": topic, **source}], "events": events}}
     service = make(folder, kafka={"main": admin.cluster}, streams=streams)
     for stream in ("shop", "other", "doors"):
         service.register(Subscription(stream, WANTED, stream=stream))
@@ -74,16 +74,7 @@ def test_in_the_service_and_at_a_site(admin, tmp_path):
     with reading(tmp_path, admin, topic) as service:
         until(lambda: has_last(service) and len(service.dead_letters()) >= 5, "the last record")
         assert_read_alike("kafka", *stored_by(service))
-    assert_read_alike("site", *at_a_site(map(clients.received, admin.read(topic)))[:2])
-
-
-def test_a_site_can_take_ids_from_offsets():
-    headers = [None, None, [("document-id", b"given")], [("sardonyx-service", b"1:2")]]
-    records = [Received(b"customer", f"<r n='{n}'>Zürich</r>".encode(), it, 0, n, 0) for n, it in enumerate(headers)]
-    assert len(at_a_site(records)[2]) == 2
-    documents, _, notification_ids = at_a_site(records, key_is_id=False)
-    assert [each.document_id for each in documents] == ["solo-0-0", "solo-0-1", "given", "customer"]
-    assert len(notification_ids) == 4
+    assert_read_alike("site", *at_a_site(map(clients.received, admin.read(topic)), key_is_id=True)[:2])
 
 
 def test_a_site_bounds_what_one_record_unpacks_to():
@@ -144,7 +135,7 @@ def fields(documents):
 
 
 @pytest.mark.timeout(900)
-def test_the_prefilter_changes_nothing(spark_with_kafka, admin, tmp_path, caplog):
+def test_the_prefilter_changes_nothing(spark_with_kafka, admin, tmp_path):
     one = "<r>Zürich</r>".encode()
     dump = "<all><r n='1'>Zürich</r><r n='2'>Zürich</r></all>".encode("latin-1")
     repeats = [
@@ -160,7 +151,7 @@ def test_the_prefilter_changes_nothing(spark_with_kafka, admin, tmp_path, caplog
     others = [(one, {"stream": "unread"}, None), (one, {}, b"customer"), (incompressible, {}, None)]
     sources = {
         "table": (table_in(admin), {"key_is_id": True}),
-        "repeats": (topic_with(admin, repeats), {"key_is_id": True}),
+        "repeats": (topic_with(admin, repeats), {}),
         "records": (topic_with(admin, batches), {"record": "r"}),
         "others": (topic_with(admin, others), {}),
     }
@@ -172,16 +163,15 @@ def test_the_prefilter_changes_nothing(spark_with_kafka, admin, tmp_path, caplog
     assert_read_alike("prefilter", *behind["table"])
     assert [each.value() for each in admin.read(runs["table"][1])] == [each.body for each in CASES]
     for name, source in {
-        "table": {},
+        "table": {"events": False},
         "repeats": {},
         "records": {"record": "r", "skip_repeated_records": False},
     }.items():
         documents, kinds = outcome(tmp_path / f"direct-{name}", admin, sources[name][0], **source)
         assert (fields(behind[name][0]), set(behind[name][1])) == (fields(documents), set(kinds)), name
-    assert [len(behind[name][0]) for name in ("repeats", "records")] == [7, 10]
+    assert [len(behind[name][0]) for name in ("repeats", "records")] == [8, 10]
     documents, kinds = behind["others"]
     assert ([each.document_id for each in documents], kinds) == ([f"{sources['others'][0]}-0-1"], ["limit"])
-    assert caplog.text.count("Set source.key_is_id") == 1
 
 
 @pytest.mark.timeout(900)

@@ -117,7 +117,7 @@ async def test_each_side_goes_on_where_the_other_has_stopped(setup: Setup, monke
 @pytest.mark.parametrize("runs_on", ["service", "spark"])
 @on_event_loop
 async def test_a_backlog_of_reformatted_snapshots_publishes_each_record_once(setup: Setup, runs_on: str) -> None:
-    setup.options = {"record": "r", "ignore_formatting": True}
+    setup.options = {"record": "r", "skip_repeated_records": True, "ignore_formatting": True}
     async with setup.serving() as service:
         service.register(Subscription("r", "/r"))
     for number in range(6):

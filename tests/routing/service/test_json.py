@@ -17,7 +17,19 @@ def test_each_record_notifies_once_with_its_original_text(tmp_path, cluster):
         broker={"limits": {"json_documents": True}},
         kafka={"main": admin.cluster},
         channels={"bus": {"kafka": "main", "topic": sink}},
-        streams={"sky": {"sources": [{"kafka": "main", "topic": source, "group": source, "record": "item"}]}},
+        streams={
+            "sky": {
+                "sources": [
+                    {
+                        "kafka": "main",
+                        "topic": source,
+                        "group": source,
+                        "record": "item",
+                        "skip_repeated_records": False,
+                    }
+                ]
+            }
+        },
     )
     with client_of(service) as client:
         client.put("/v1/endpoints/out", json={"channel": "bus"}).raise_for_status()

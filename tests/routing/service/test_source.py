@@ -34,8 +34,9 @@ from tests.support.servers.kafka import Line
 
 
 @contextmanager
-def reading(folder: Path, cluster: Any, **source: Any) -> Iterator[tuple[Service, TestClient]]:
-    streams = {"shop": {"sources": [{"kafka": "main", **source}]}, "alerts": {"profile": "cap"}}
+def reading(folder: Path, cluster: Any, events: bool = False, **source: Any) -> Iterator[tuple[Service, TestClient]]:
+    """Without `events`, the keys of records are their ids."""
+    streams = {"shop": {"sources": [{"kafka": "main", **source}], "events": events}, "alerts": {"profile": "cap"}}
     service = make(folder, kafka={"main": cluster}, streams=streams)
     service.register(Subscription("big", "/order[@total > 100]"))
     with client_of(service) as client:
@@ -86,7 +87,7 @@ def test_records_become_documents_or_dead_letters(tmp_path: Path, cluster: tuple
         assert f'timestamp_seconds{{source="kafka:main/{topic}"}} 1' in client.get("/metrics").text
 
 
-def test_a_record_that_is_read_again_is_no_lost_event_but_one_that_is_sent_again_is(
+def test_a_record_that_is_read_again_is_a_duplicate_but_one_that_is_sent_again_is_an_event(
     tmp_path: Path, cluster: tuple[str, Line], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
@@ -118,7 +119,7 @@ def test_a_record_that_is_read_again_is_no_lost_event_but_one_that_is_sent_again
         assert (len(stored(service)), service.dead_letters()) == (3, [])
         admin.send(topic, orders[2:])
         read_all()
-        assert [(each.kind, each.document_id) for each in service.dead_letters()] == [("duplicate", "o2")]
+        assert stored(service) == [("shop", f"{topic}-0-{offset}") for offset in range(4)]
 
 
 def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
@@ -130,7 +131,7 @@ def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
     admin.grant(service_acls(settings["sasl.username"], "a source", TOPIC=topic))
     with ExitStack() as opened:
         opened.enter_context(line.open())
-        with reading(tmp_path, settings, topic=topic) as (service, _):
+        with reading(tmp_path, settings, events=True, topic=topic) as (service, _):
             group = f"sardonyx-service-{service.stages.identity}-shop"
             until(lambda: f"there is no topic {topic}" in error_of(service), "the missing topic")
 
@@ -241,13 +242,11 @@ def test_the_store_decides_where_to_continue(
 
     admin.client.delete_consumer_groups([topic])[topic].result()
     assert read_up_to("d") == ["a", "b", "c", "d"]
-    assert "duplicates dropped" not in caplog.text
 
     admin.send(topic, [("skipped", "<order/>")])
     admin.commit(topic, [clients.TopicPartition(topic, 0, 5)])
     assert read_up_to("e") == ["a", "b", "c", "d", "e"]
     assert read_up_to("a") == ["a", "b", "c", "d", "e"]
-    assert f"kafka:main/{topic} (stream shop): duplicates dropped so far: 1 " in caplog.text
 
 
 def test_a_long_id_stays_so_that_a_site_returns_no_duplicate(tmp_path: Path) -> None:
@@ -258,7 +257,7 @@ def test_a_long_id_stays_so_that_a_site_returns_no_duplicate(tmp_path: Path) -> 
         await service.publish(Document(name, "<a/>", "shop"))
         records = [Received(name.encode(), value, None, 0, 0) for value in (b"<a/>", b"<b/>")]
         await service.intake.publish(
-            [read_record(MessageReader("shop"), each, "matched").message for each in records], "shop"
+            [read_record(MessageReader("shop", key_is_id=True), each, "matched").message for each in records], "shop"
         )
         found = [each for _, each in stored(service)]
         await service.close()
@@ -279,7 +278,10 @@ def test_several_topics_with_compressed_batches(tmp_path: Path, cluster: tuple[s
         admin.create(topic)
     admin.send(topics[0], [(None, gzip.compress(b"<all><order total='1'/><order total='2'/></all>"))])
     admin.send(topics[1], [("b", "<all><order total='3'/></all>")])
-    with reading(tmp_path, admin.cluster, topic=[*topics, "missing"], record="order") as (service, _):
+    with reading(tmp_path, admin.cluster, topic=[*topics, "missing"], record="order", skip_repeated_records=False) as (
+        service,
+        _,
+    ):
         until(lambda: len(stored(service)) == 3 and error_of(service), "the records and the error")
         assert {name for _, name in stored(service)} == {f"{topics[0]}-0-0#0", f"{topics[0]}-0-0#1", "b#0"}
         assert [each.source_id for each in service.sources() if each.error] == ["kafka:main/missing"]

@@ -47,7 +47,7 @@ def test_equal_records_of_a_stream_of_events_are_all_published(mosquitto, tmp_pa
     queue, records = Queue(mosquitto, "mqtt"), [b"<door>open</door>", b"<door>shut</door>"] * 5
 
     async def run():
-        stream = {"events": True, "sources": [queue.source(record="door")]}
+        stream = {"sources": [queue.source(record="door", skip_repeated_records=False)]}
         async with following(tmp_path, streams={"s": stream}) as service:
             await put(queue, *(b"<m n='%d'>%s</m>" % each for each in enumerate(records)))
             await soon(lambda: payloads(service) == records)

@@ -121,7 +121,6 @@ def test_packets_that_come_on_the_next_connection_are_no_loss(tmp_path, monkeypa
         asyncio.run(run(Queue(broker, "mqtt")))
         assert "Outgoing messages are being dropped" in broker.log.read_text()
     assert "retrying" not in caplog.text
-    assert "duplicates dropped" not in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -72,11 +72,6 @@ def test_two_mqtt_connections_cannot_share_a_session():
     ServiceSettings(streams=streams, channels={"c": own | {"mqtt": "mqtt://127.0.0.1:2"}, "d": MQTT, "e": MQTT})
 
 
-def test_a_stream_of_events_refuses_drop_equal():
-    with pytest.raises(SettingsError, match="would drop the equal events"):
-        ServiceSettings(streams={"s": {"events": True, "sources": [MQTT | {"drop_equal": True}]}})
-
-
 def test_settings_show_no_secrets():
     login = {"mqtt": "mqtts://127.0.0.1:1", "username": "s3cret", "password": "s3cret", "key_password": "s3cret"}
     settings = ServiceSettings(streams={"s": {"sources": [MQTT | login | {"certificate_file": "me.pem"}]}})

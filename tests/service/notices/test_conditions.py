@@ -10,7 +10,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.service import watching
 from sardonyx.service.contracts.sources import MessageBatch, Source
 from sardonyx.service.notices.conditions import Conditions
-from sardonyx.service.sources import health, runner
+from sardonyx.service.sources import runner
 from sardonyx.service.sources.record_notices import note_records
 from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.service import watched
@@ -149,15 +149,9 @@ def test_the_warnings_of_batches_are_told_whatever_their_numbers(rig):
     assert rig.wait(minutes=10) == ["source-warning-ended"]
 
 
-@pytest.mark.parametrize(
-    ("events", "seconds", "expected"), [(None, 0, [False]), (None, 60, [True]), (False, 0, []), (False, 60, [])]
-)
-def test_dropped_duplicates_are_told_unless_they_are_declared_repeats(rig, monkeypatch, events, seconds, expected):
-    monkeypatch.setattr(health, "_REDELIVERY_SECONDS", seconds)
-    pushing(rig, events=events)(*[MessageBatch([Message("<t>20</t>", document_id="sensor")]) for _ in range(2)])
-    notices = rig.notices_after(minutes=1)
-    assert all("were dropped" in each.text for each in notices)
-    assert ["probably redeliveries" in each.text for each in notices] == expected
+def test_a_duplicate_with_a_stated_id_is_not_told(rig):
+    pushing(rig)(*[MessageBatch([Message("<t>20</t>", document_id="sensor")]) for _ in range(2)])
+    assert rig.notices_after(minutes=1) == []
 
 
 def test_a_skipped_member_of_an_archive_is_told(rig):

@@ -151,7 +151,6 @@ def test_marks_outlive_a_failure_and_a_restart(tmp_path, caplog):
             assert (ids(service), poller.memory.items) == (["n1", "n2", "n3"], {"cursor": "3", "at 3": ""})
 
     asyncio.run(test())
-    assert "duplicates dropped" not in caplog.text
 
 
 def test_a_backlog_of_one_connector_delays_no_other(tmp_path):

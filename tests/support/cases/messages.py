@@ -1,6 +1,7 @@
 """One table of messages for every way in: what is sent, and the documents or dead letters that must come of it.
 
 The ways are `http`, `kafka`, `queue`, `prefilter`, `pipeline` and `site`. Each source's own stream is `shop`.
+The last three ways have `key_is_id`.
 """
 
 import bz2
@@ -60,11 +61,11 @@ CASES = [
     case("time", "*@", {"timestamp": TIME}),
     case("time as in mail", "*@", {"timestamp": "Mon, 04 May 2026 08:00:00 GMT"}),
     case("bad time", "!timestamp", {"timestamp": "soon"}, site="* !timestamp", queue="*", pipeline="*", http=None),
-    case("key", "id-2", key=b"id-2"),
+    case("key", "id-2", key=b"id-2", kafka="*"),
     case("key and id", "id-3", {"document-id": "id-3"}, key=b"customer"),
     case("empty key", key=b""),
-    case("binary key", "id-\\x00\\x00\7", key=b"id-\0\0\7", site="id-\0\0\7"),
-    case("long key", "id-k*97~HASH", key=b"id-" + b"k" * 1200, site="id-k*1200"),
+    case("binary key", "id-\\x00\\x00\7", key=b"id-\0\0\7", site="id-\0\0\7", kafka="*"),
+    case("long key", "id-k*97~HASH", key=b"id-" + b"k" * 1200, site="id-k*1200", kafka="*"),
     case("declared Latin-1", encode=packed(bytes, "latin-1"), declared="ISO-8859-1"),
     case("UTF-16", encode=packed(bytes, "utf-16")),
     case("undeclared Latin-1", "!encoding", encode=packed(bytes, "latin-1")),

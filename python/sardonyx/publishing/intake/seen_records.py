@@ -189,8 +189,9 @@ class SnapshotRecords(SeenRecords):
         """A snapshot begins. The previous one of its part must be saved."""
         self._part = part
         stored = seen.find(self._store, self._source, part, [_SUMMARY]).get(_SUMMARY)
-        self._is_inherited = not (part or stored) and seen.latest(self._store, self._source, 2**62) is not None
-        summary = stored or Seen(0, 0, 0)
+        inherited_s = None if part or stored else seen.latest(self._store, self._source, 2**62)
+        self._is_inherited = inherited_s is not None
+        summary = stored or Seen(0, 0, inherited_s or 0)
         self._summary = summary._replace(seen_s=max(self._now(), summary.seen_s + 1))
         self._counts = Counter()
         self._unsaved_counts = Counter()

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from sardonyx.store.store import Store
 from sardonyx.store.tables import source_item
 
-__all__ = ["load", "save"]
+__all__ = ["is_recreated", "load", "save"]
 
 _SOURCE_ID = "kafka:offsets"
 """Marks rows of `source_item` whose `stream` names a consumer group and a topic, and whose `item` is the topic's id."""
@@ -31,3 +31,14 @@ def save(store: Store, group: str, topic: str, topic_id: str, offsets: Mapping[i
     with store.writing() as connection:
         if not connection.execute(sa.update(source_item).filter_by(**key).values(mark=mark)).rowcount:
             connection.execute(sa.insert(source_item).values(**key, mark=mark))
+
+
+def is_recreated(store: Store, group: str, topic: str, topic_id: str) -> bool:
+    """Whether a topic has replaced one of its name, whose offsets it repeats. Ask before its first `save`."""
+    key = {"source_id": "kafka:recreated", "stream": f"{group} {topic}", "item": topic_id}
+    if (saved := load(store, group, topic)) and topic_id not in saved:
+        with store.writing() as connection:
+            connection.execute(sa.delete(source_item).filter_by(**key))
+            connection.execute(sa.insert(source_item).values(**key, mark=""))
+    with store.reading() as connection:
+        return connection.scalar(sa.select(source_item.c.item).filter_by(**key)) is not None

@@ -13,6 +13,7 @@ from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.high_watermarks import long_transaction_warning
 from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
+from sardonyx.publishing.identity import fingerprint
 from sardonyx.service.connectors.kafka.producer import Prefilter, Producer
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.sources.context import Context
@@ -63,6 +64,9 @@ class TopicSource(KafkaLink):
         self._messages = context.shared.intake.message_reader(MessageReader(), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
+        self._topic_id: str | None = None
+        self._prefix = topic
+        """Begins the names of the records of that topic id."""
         self._filtered = context.shared.intake.references.streams.filtered
         self._reader = Reader(self._connection, topic, group, context.shared.clock.now)
         self._producer: Producer = Prefilter(
@@ -77,6 +81,7 @@ class TopicSource(KafkaLink):
         while True:
             records = await self._connection.call(self._reader.take)
             reader, (topic_id, offsets) = self._reader, self._reader.position
+            await self._follow_topic(topic_id)
             self.partitions = tuple(offsets) if len(offsets) > 1 else ()
             batch = await asyncio.to_thread(self._batch, records) if records else MessageBatch()
             batch = replace(
@@ -119,7 +124,7 @@ class TopicSource(KafkaLink):
             await asyncio.to_thread(outbox.note_joined, store, name)
 
     def _batch(self, records: Sequence[Received]) -> MessageBatch:
-        messages = [read_record(self._messages, each, self._topic).message for each in records]
+        messages = [read_record(self._messages, each, self._prefix).message for each in records]
         if self.partitions:
             messages = [each._replace(partition=its.partition) for each, its in zip(messages, records, strict=True)]
         self._filtered.update(
@@ -135,8 +140,18 @@ class TopicSource(KafkaLink):
     async def save_offsets(self, position: tuple[str, dict[int, int]]) -> None:
         """Note that the store has the records of a topic id before some offsets."""
         if position != self._saved:
+            await self._follow_topic(position[0])
             await asyncio.to_thread(kafka_offsets.save, self._store, self._group, self._topic, *position)
             self._saved = position
+
+    async def _follow_topic(self, topic_id: str) -> None:
+        """The records of a re-created topic get other names than the records that had their offsets."""
+        if topic_id != self._topic_id:
+            is_new = await asyncio.to_thread(
+                kafka_offsets.is_recreated, self._store, self._group, self._topic, topic_id
+            )
+            self._prefix = f"{self._topic}~{fingerprint(topic_id)[:8]}" if is_new else self._topic
+            self._topic_id = topic_id
 
     def _disconnect(self) -> None:
         self._reader.close()

@@ -178,11 +178,9 @@ class BrokerSourceSettings(_Connection, SourceSettings, frozen=True):
         """The protocol, the broker and what is read there."""
         return f"{self.protocol.key}:{self.url.partition('://')[2].rstrip('/')}/{self.origin}"
 
-    def check_in(self, name: str, service_settings: Any) -> None:
-        """Raise `MissingExtraError` if the protocol's library is not installed, and `SettingsError` for a conflict."""
+    def check_in(self, name: str, _service_settings: Any) -> None:
+        """Raise `MissingExtraError` if the protocol's library is not installed."""
         self._require_extra(f"streams.{name}")
-        if self.drop_equal and service_settings.streams[name].events:
-            raise self._refusal(f"drop_equal would drop the equal events of the stream {name!r}; remove it, or events")
 
     def source(self, context: Any) -> Source:
         """The source that reads the queue or topic."""
