@@ -200,7 +200,8 @@ class MessageReader:
         document_id = headers.get("document-id")
         former_key = None
         if document_id is None and key:
-            if self.key_is_id or SERVICE in headers or (stream or self.stream) in self.keyed_streams:
+            # The prefilter forwards a key only if that is an id.
+            if self.key_is_id or SERVICE in headers or NAME in headers or (stream or self.stream) in self.keyed_streams:
                 document_id = key.decode("utf-8", "backslashreplace")
             elif self.former_keys_until is not None and sent is not None and sent < self.former_keys_until:
                 former_key = KafkaKey(_storable(key.decode("utf-8", "backslashreplace")), sent)

@@ -44,9 +44,9 @@ RECORDS_PER_TURN = 4
 
 
 def settings_of(admin: Administrator, url: str, folder: Path, runs_on: str = "spark") -> dict[str, Any]:
-    """The content of the service's settings file."""
+    """The content of the service's settings file. The keys of the records are their ids."""
     source = {"kafka": "main", "topic": TOPIC, "group": TOPIC, "runs_on": runs_on}
-    streams = {"shop": {"sources": [source], "keep_days": None}}
+    streams = {"shop": {"sources": [source], "keep_days": None, "events": False}}
     place = {"data": str(folder / "data"), "store": url, "schema": SCHEMA}
     return {**place, "kafka": {"main": admin.cluster}, "streams": streams}
 

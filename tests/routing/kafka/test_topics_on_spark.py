@@ -171,6 +171,7 @@ async def test_settings_that_change_within_a_batch_lose_and_repeat_nothing(
     monkeypatch.setattr(Run, "advance", advance_late)
     monkeypatch.setattr(ranges, "_RECORDS", 1)
     monkeypatch.setattr("sardonyx.store.shared_settings._DRAIN_SECONDS", 120)
+    setup.rules = {"events": False}
     async with setup.serving() as service:
         service.register(Subscription("door", "/door"))
     setup.admin.send(setup.topic, [("door-7", "<door/>")] * 4, partition=0)

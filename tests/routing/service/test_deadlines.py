@@ -25,7 +25,7 @@ def test_deadlines_fire_once_the_topic_is_read_and_wait_while_it_is_not(tmp_path
     admin.send(topic, [("s2", "<ship><order>2</order></ship>")], headers=shipped)
     settings = {
         "kafka": {"main": admin.cluster},
-        "streams": {"shop": {"sources": [{"kafka": "main", "topic": topic, "group": topic}]}},
+        "streams": {"shop": {"sources": [{"kafka": "main", "topic": topic, "group": topic}], "events": False}},
         "broker": {"joins": {"lateness": 0, "grace": "0 s"}},
     }
     service = make(tmp_path, **settings)
@@ -53,6 +53,7 @@ def service_of(folder, admin, topic, query):
 
 def send(admin, topic, name, millisecond, partition=0, **headers):
     xml = f"<order><id>{name[1:]}</id></order>" if name[0] == "o" else f"<ship><order>{name[1:]}</order></ship>"
+    headers["document-id"] = name
     admin.send(topic, [(name, xml)], partition=partition, timestamp=1_746_000_000_000 + millisecond, headers=headers)
 
 

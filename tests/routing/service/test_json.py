@@ -12,24 +12,13 @@ def test_each_record_notifies_once_with_its_original_text(tmp_path, cluster):
     admin.create(source)
     admin.create(sink)
     first, second = '{ "far": 1e-8 }', '{"far": 2E-9}'
+    snapshots = {"record": "item", "skip_repeated_records": True}
     service = make(
         tmp_path,
         broker={"limits": {"json_documents": True}},
         kafka={"main": admin.cluster},
         channels={"bus": {"kafka": "main", "topic": sink}},
-        streams={
-            "sky": {
-                "sources": [
-                    {
-                        "kafka": "main",
-                        "topic": source,
-                        "group": source,
-                        "record": "item",
-                        "skip_repeated_records": False,
-                    }
-                ]
-            }
-        },
+        streams={"sky": {"sources": [{"kafka": "main", "topic": source, "group": source, **snapshots}]}},
     )
     with client_of(service) as client:
         client.put("/v1/endpoints/out", json={"channel": "bus"}).raise_for_status()

@@ -62,7 +62,7 @@ def test_documents_that_say_their_id(client: TestClient) -> None:
     answers = client.post(
         "/v1/streams/s/documents", content=body, headers={"Content-Type": "application/x-ndjson"}
     ).json()
-    assert [each.get("duplicate") for each in answers] == [False, True, None]
+    assert [each.get("duplicate") for each in answers] == [False, False, None]
     assert (answers[2]["document_id"], answers[2]["status"]) == ("x", 422)
     wrong = client.post(
         "/v1/streams/s/documents", content=body + "\n{}", headers={"Content-Type": "application/x-ndjson"}

@@ -60,6 +60,7 @@ def test_the_charset_counts_but_garbles_no_readable_document(client: TestClient)
 
 
 def test_a_compressed_document_is_the_same_document(client: TestClient) -> None:
+    client.headers["Idempotency-Key"] = "retried"
     first = client.post(PLAIN, content=b"<a/>").json()
     again = {**first, "duplicate": True}
     for compress in (gzip.compress, bz2.compress, lzma.compress):
@@ -69,6 +70,7 @@ def test_a_compressed_document_is_the_same_document(client: TestClient) -> None:
 
 
 def test_archives(client: TestClient) -> None:
+    client.headers["Idempotency-Key"] = "retried"
     members = {"a.xml": b"<a/>", "logo.png": b"\x89PNG", "in/b.xml": b"<b>&</b>"}
     for archive in (zipped(members), gzip.compress(tarred(members))):
         good, bad = client.post(PLAIN, content=archive).json()

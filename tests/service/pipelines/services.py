@@ -12,7 +12,8 @@ KEY = Key("pipeline:job", "s")
 
 
 def streams(**options: Any) -> dict[str, Any]:
-    return {"s": {"sources": [{"pipeline": "job", **options}]}}
+    repeats = {"skip_repeated_records": True} if "record" in options else {}
+    return {"s": {"sources": [{"pipeline": "job", **repeats, **options}]}}
 
 
 class Services:

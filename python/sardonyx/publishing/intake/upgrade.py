@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from sardonyx.inputs.file_keys import modified_s
 from sardonyx.model import Document
-from sardonyx.publishing.identity import has_stated_id
+from sardonyx.publishing.identity import Incoming
 from sardonyx.publishing.intake.deduplication import with_final_ids
 from sardonyx.publishing.intake.policy import MESSAGES
 from sardonyx.publishing.references import References
@@ -46,7 +46,7 @@ class FormerIds:
         """Whether the store has a document of one upload under the id that the hash of that upload gives it."""
         stream = documents[0].stream or ""
         lookup = self._references.lookup
-        ids = [each.document_id for each in documents if not has_stated_id(each)]
+        ids = list(filter(None, map(_hashed_id, documents)))
         return bool(lookup.known_ids(stream, ids) or lookup.known_repeat_keys(upload_key(each, stream) for each in ids))
 
     def consumed(self, records: Sequence[tuple[Document, datetime]]) -> list[bool]:
@@ -67,3 +67,8 @@ class FormerIds:
             known = None if document.timestamp is None else self._queries.document(number)
             return known is not None and known.timestamp == document.timestamp
         return False
+
+
+def _hashed_id(document: Document) -> str | None:
+    """A document that states its id may have been stored before its stream had a profile."""
+    return document.former_id if isinstance(document, Incoming) and document.has_stated_id else document.document_id

@@ -117,6 +117,7 @@ class TopicSource(KafkaLink):
             self._reader.has_lost |= bool(new_loss(of_spark, self._marks))
         await self._connection.call(self._reader.open, is_first, stored, follows_spark)
         self._saved = None
+        await self._follow_topic(self._reader.position[0])
         await self.save_offsets(self._reader.position)
         if of_spark is not None:
             await asyncio.to_thread(pipelines.remove, store, self._key)
@@ -140,7 +141,6 @@ class TopicSource(KafkaLink):
     async def save_offsets(self, position: tuple[str, dict[int, int]]) -> None:
         """Note that the store has the records of a topic id before some offsets."""
         if position != self._saved:
-            await self._follow_topic(position[0])
             await asyncio.to_thread(kafka_offsets.save, self._store, self._group, self._topic, *position)
             self._saved = position
 

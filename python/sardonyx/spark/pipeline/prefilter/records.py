@@ -39,7 +39,7 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         "document_id": sf.col("document_id"),
         "timestamp": sf.col("timestamp"),
         "key": key if source.key_is_id else nothing,
-        "headers": _headers(documents, settings, own, key),
+        "headers": _headers(documents, settings, own),
         "original": sf.when(sf.col("matches.content_type").isNull(), original),
         "outline": sf.col("matches.content_type"),
         "decoded": sf.col("matches.payload"),
@@ -83,7 +83,7 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
     )
 
 
-def _headers(documents: DataFrame, settings: PipelineSettings, own: Column, key: Column) -> Column:
+def _headers(documents: DataFrame, settings: PipelineSettings, own: Column) -> Column:
     """What the source implies, then the message's `own` headers, then what the settings say: the last header counts."""
     source, name, timestamp = settings.source, sf.col("document_id"), _iso_timestamp(documents)
     implied, settled = {}, {"stream": sf.col("stream")}
@@ -93,8 +93,6 @@ def _headers(documents: DataFrame, settings: PipelineSettings, own: Column, key:
         if "suffix" in documents.columns:
             name, settled[PART] = name.substr(sf.lit(1), sf.length(name) - sf.length("suffix")), sf.col("suffix")
         implied[NAME] = implied["idempotency-key"] = name
-        if source.key_is_id:
-            implied["document-id"] = key
     if source.is_of_transport("timestamp"):
         # With `arrival-time`, the time yields to `joins.timestamps` of the service.
         implied["timestamp"] = implied["arrival-time"] = sf.when(~_has(own, "timestamp"), timestamp)
