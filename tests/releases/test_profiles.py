@@ -18,9 +18,8 @@ def old(tmp_path):
     return tmp_path
 
 
-@pytest.mark.parametrize("unwrap", [None, True])
-def test_resent_documents_are_duplicates_and_namesakes_are_new(old, unwrap):
-    with opened(old, unwrap=unwrap)[1] as client:
+def test_resent_documents_are_duplicates_and_namesakes_are_new(old):
+    with opened(old)[1] as client:
         for number, request in enumerate(REQUESTS, 1):
             response = send(client, *request)
             assert (response["number"], response["duplicate"]) == (number, True)

@@ -16,14 +16,16 @@ import pyarrow.compute as pc
 from pydantic import Field
 
 from sardonyx._core import is_json
+from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.inputs.splitting import split
 from sardonyx.model import Subscription
 from sardonyx.settings import Limits, Settings
 
-__all__ = ["Envelope", "envelope_rows", "reaches_any_namespace", "root_name", "unwrap"]
+__all__ = ["Envelope", "envelope_rows", "header_of", "reaches_any_namespace", "root_name", "unwrap"]
 
 _PROLOG_BYTES = 16_384
+_HEADER_BYTES = 65_536
 _MARKUP = re.compile(r"<!--.*?(?:-->|\Z)|<\?.*?(?:\?>|\Z)|<([^\s!/<>]+)", re.DOTALL)
 _PLAIN_START = re.compile(rb"(?:<\?[^<>?]*\?>)?\s*<(?:[\w.-]++:)?([\w.-]++)[ \t\r\n/>]")
 """How most documents begin; it is found without decoding them."""
@@ -48,8 +50,8 @@ class Envelope(Settings, frozen=True):
     namespace: str = Field("", description="Its namespace, which may end in `*`. The prefix `env` stands for it.")
     documents: str = Field(description="An XPath for the elements that become documents.")
     is_header: bool = Field(False, description="Whether it precedes the documents instead of enclosing them.")
-    keep_uploads: bool = Field(
-        False, description="Whether the service keeps it whole, by default, when it comes over HTTP, Kafka or a queue."
+    header: str | None = Field(
+        None, description="An XPath for the element that the service stores beside the first document."
     )
 
     def is_read_by(self, subscription: Subscription) -> bool:
@@ -86,6 +88,23 @@ def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits |
         if envelope.root == root and (documents := _contents(payload, envelope, limits)):
             return documents
     return []
+
+
+def header_of(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits | None = None) -> bytes | None:
+    """The `header` of an envelope, in UTF-8. Raises `DocumentError` if it is too large to be stored.
+
+    >>> header_of("<parcel><label/><order/></parcel>", [Envelope(root="parcel", documents="*/order", header="*/label")])
+    b'<label/>'
+    """
+    root = root_name(payload) if any(each.header for each in envelopes) else None
+    for envelope in envelopes:
+        if envelope.root == root and envelope.header:
+            most = (limits or Limits()).archive_members
+            for found in split(payload, envelope.header, {"env": (envelope.namespace,)}, limits=limits, max_parts=most):
+                if len(found.payload) > _HEADER_BYTES:
+                    raise DocumentError(f"the header of the envelope has more than {_HEADER_BYTES:,} bytes")
+                return found.payload
+    return None
 
 
 def envelope_rows(payloads: pa.Array, envelopes: Sequence[Envelope]) -> list[int]:

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 from sardonyx.inputs.envelopes import root_name
 from sardonyx.profiles.profile import Facts, Profile
 from sardonyx.settings import Limits
 
-__all__ = ["Content", "Handling", "contents_of", "handling_of"]
-
-Handling = Literal["read", "unwrap", "keep"]
-"""A payload is read as one document, or unwrapped, or kept as a whole envelope whose contents give it no id."""
+__all__ = ["Content", "contents_of", "is_envelope"]
 
 
 class Content(NamedTuple):
@@ -22,26 +19,18 @@ class Content(NamedTuple):
     was_wrapped: bool
 
 
-def handling_of(profile: Profile, payload: bytes | str, *, unwrap: bool | None, has_id: bool = False) -> Handling:
-    """What happens to a payload under a stream's setting `unwrap`. Only the name of the first element is read.
+def is_envelope(profile: Profile, payload: bytes | str) -> bool:
+    """Whether the first element has the name of one of a profile's envelopes. Nothing else is read.
 
-    If `unwrap` is None, an envelope is kept where the profile says so, or where the publisher gave it an id: that id
-    names exactly the bytes sent.
-
-    >>> cap = Profile.load("cap")
-    >>> [handling_of(cap, "<EDXLDistribution/>", unwrap=each, has_id=True) for each in (None, True, False)]
-    ['keep', 'unwrap', 'read']
+    >>> is_envelope(Profile.load("cap"), "<EDXLDistribution/>")
+    True
     """
-    root = root_name(payload) if profile.envelopes and unwrap is not False else None
-    envelopes = [each for each in profile.envelopes if each.root == root]
-    if not envelopes:
-        return "read"
-    is_kept = unwrap is None and any(not each.is_header and (has_id or each.keep_uploads) for each in envelopes)
-    return "keep" if is_kept else "unwrap"
+    root = root_name(payload) if profile.envelopes else None
+    return any(each.root == root for each in profile.envelopes)
 
 
-def contents_of(profile: Profile, payload: bytes | str, handling: Handling, limits: Limits) -> list[Content]:
+def contents_of(profile: Profile, payload: bytes | str, limits: Limits, *, unwraps: bool) -> list[Content]:
     """The documents in an envelope that is to be unwrapped, or else the payload itself. Raises `DocumentError`."""
-    if handling == "unwrap" and (contents := profile.unwrap(payload, limits)):
+    if unwraps and (contents := profile.unwrap(payload, limits)):
         return [Content(each, profile.facts(each, brief=True), was_wrapped=True) for each in contents]
     return [Content(payload, profile.facts(payload, brief=True), was_wrapped=False)]

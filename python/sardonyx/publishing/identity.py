@@ -63,6 +63,8 @@ class Incoming(Document):
     """What it has in common with its repeats, if these get other ids: a hash of `idempotency_key` and content."""
     backlog_of: SourceKey | None = None
     """The source of whose backlog it is, if it is to be stored without notifying."""
+    header: bytes | None = None
+    """The header of its envelope, which is stored beside it."""
 
     def content(self) -> str:
         """The `fingerprint` of its payload."""
@@ -109,7 +111,7 @@ def incoming(
             return document
         # `replace` takes three times as long.
         read = (document.facts, document.has_stated_id, document.envelope_matches, document.was_wrapped)
-        others = (document.former_id, document.repeat_key, document.backlog_of)
+        others = (document.former_id, document.repeat_key, document.backlog_of, document.header)
         return Incoming(name, document.payload, stream, document.timestamp, *read, *others, arrival=arrival)
     if profile is None:
         return document

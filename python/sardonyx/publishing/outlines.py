@@ -17,7 +17,7 @@ from sardonyx.errors import DocumentError, NotWellFormedError, SardonyxError
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
-from sardonyx.profiles.naming import contents_of, handling_of
+from sardonyx.profiles.naming import contents_of, is_envelope
 from sardonyx.profiles.regions import AreaBlock, Region
 from sardonyx.publishing.identity import Incoming, content_of, fingerprint
 from sardonyx.settings import Limits
@@ -144,7 +144,7 @@ def outline_body(
         return None
     try:
         payload = parsed(payload, limits)
-        contents = contents_of(profile, payload, handling_of(profile, payload, unwrap=True), limits)
+        contents = contents_of(profile, payload, limits, unwraps=is_envelope(profile, payload))
     except DocumentError:
         return None
     outlines = []

@@ -17,7 +17,7 @@ from sardonyx.inputs.batch import DocumentBatch, as_batch
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
-from sardonyx.profiles.naming import Content, contents_of, handling_of
+from sardonyx.profiles.naming import Content, contents_of, is_envelope
 from sardonyx.publishing.areas.envelopes import envelope_area
 from sardonyx.publishing.areas.geocodes import Geocodes
 from sardonyx.publishing.areas.selection import DocumentArea, Part, area_of, document_area, union
@@ -109,7 +109,7 @@ def _read_contents(streams: Streams, stream: str | None, payload: bytes | str) -
     with suppress(DocumentError):
         if profile := streams.profile(stream):
             payload = parsed(payload, limits := streams.settings.broker.limits)
-            return contents_of(profile, payload, "unwrap", limits)
+            return contents_of(profile, payload, limits, unwraps=True)
     return []
 
 
@@ -232,7 +232,7 @@ class References:
     def wrapped(self, document: Document) -> list[Content]:
         """The documents in an envelope that is whole; none for any other document, which is not parsed."""
         profile = self.streams.profile(document.stream)
-        if profile is None or handling_of(profile, document.payload or b"", unwrap=True) != "unwrap":
+        if profile is None or not is_envelope(profile, document.payload or b""):
             return []
         return [each for each in self._contents(document) if each.was_wrapped]
 

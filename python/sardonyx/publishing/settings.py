@@ -44,11 +44,7 @@ class StreamRules(Settings, frozen=True):
         description="Whether equal messages are separate events. `false`: a document without an id is a duplicate if "
         "the stream has an equal one, and the key of a Kafka record is its id.",
     )
-    unwrap: bool | None = Field(
-        default=None,
-        description="Whether the profile's envelopes are unwrapped. `null`: yes, except that HTTP "
-        "publishing keeps an SBDH whole, and any envelope for which the publisher gives an id.",
-    )
+    unwrap: bool = Field(default=True, description="Whether the profile's envelopes are unwrapped.")
     follow_references: bool = Field(
         default=True, description="Whether updates and cancellations reach the recipients of their public alert."
     )

@@ -1,11 +1,12 @@
 """An envelope that stays whole has the areas of the alerts in it."""
 
 import json
+from pathlib import Path
 
 import pytest
-from fastapi.testclient import TestClient
 
 from sardonyx import Document
+from tests.service.conftest import client_of, make
 from tests.service.formats.conftest import Driver
 from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert, atom, cancel, edxl, refer
 
@@ -102,10 +103,11 @@ def test_references_that_are_not_followed_lose_nothing(driver: Driver, monkeypat
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_an_envelope_that_is_put(client: TestClient, encoding: str) -> None:
+def test_an_envelope_that_is_put(tmp_path: Path, encoding: str) -> None:
     payload = atom(MINOR_THERE, TWO_BLOCKS).encode(encoding)
-    answer = client.put("/v1/streams/cap/documents/mine", content=payload).json()
-    assert answer["document_id"] == "mine"
-    assert "it goes whole to the areas of its documents" in answer["warning"]
     drafts = [{"draft": {"query": SEVERE, "stream": "cap"}, "area": json.loads(area)} for area in AREAS.values()]
-    assert [client.post("/v1/backtest", json=draft).json()["matched"] for draft in drafts] == [1, 0, 0]
+    with client_of(make(tmp_path, streams={"cap": {"profile": "cap", "unwrap": False}})) as client:
+        answer = client.put("/v1/streams/cap/documents/mine", content=payload).json()
+        assert answer["document_id"] == "mine"
+        assert "it goes whole to the areas of its documents" in answer["warning"]
+        assert [client.post("/v1/backtest", json=draft).json()["matched"] for draft in drafts] == [1, 0, 0]

@@ -2,13 +2,16 @@
 
 import json
 import os
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 from fastapi.testclient import TestClient
 
+from sardonyx.inputs.messages import Message
 from sardonyx.profiles import Profile
 from sardonyx.service import Service
+from sardonyx.store import tables
 from tests.service.conftest import client_of, make
 from tests.service.formats.conftest import STREAMS, Driver
 from tests.support.feeds import Poller, Site, folder_poller, run, stored
@@ -87,9 +90,11 @@ def test_a_posted_envelope_has_one_response(client: TestClient) -> None:
     assert client.post(url, content=envelope[:-3]).status_code == 422
 
 
-@pytest.mark.parametrize("unwrap", [None, True])
-def test_uploads_that_stay_whole(tmp_path: Path, unwrap: bool | None) -> None:
-    service = make(tmp_path, streams={name: {**own, "unwrap": unwrap} for name, own in STREAMS.items()})
+@pytest.mark.parametrize("unwrap", [False, True])
+def test_uploads_are_unwrapped_unless_the_stream_keeps_them_whole(tmp_path: Path, unwrap: bool) -> None:
+    service = make(
+        tmp_path, streams=STREAMS if unwrap else {name: {**own, "unwrap": False} for name, own in STREAMS.items()}
+    )
     with client_of(service) as client:
         for method, path, content, wrap in (
             ("PUT", "ubl/documents/own", invoice("1"), sbdh),
@@ -99,7 +104,34 @@ def test_uploads_that_stay_whole(tmp_path: Path, unwrap: bool | None) -> None:
             response = client.request(method, f"/v1/streams/{path}", content=wrap(content)).json()
             assert client.get(f"/v1/documents/{response['number']}").text == (content if unwrap else wrap(content))
             assert ("`unwrap`" in response.get("warning", "")) == (not unwrap)
-        assert client.put("/v1/streams/camt/documents/own", content=HEADER + statement()).status_code == 200
+            header = client.get(f"/v1/documents/{response['number']}/header")
+            has_header = unwrap and wrap is sbdh
+            assert (header.status_code, "harbour" in header.text) == ((200, True) if has_header else (404, False))
+        assert client.put("/v1/streams/camt/documents/own", content=HEADER + statement()).is_success == unwrap
+
+
+def test_an_envelope_that_is_stored_whole_does_not_notify_again(tmp_path: Path) -> None:
+    """Release 0.7.0 stored Peppol's envelopes as the first settings do."""
+    for settings, is_duplicate in (({"unwrap": False, "events": False}, False), ({}, True)):
+        with client_of(service := make(tmp_path, streams={"ubl": {"profile": "ubl", **settings}})) as client:
+            posted = client.post("/v1/streams/ubl/documents", content=sbdh(invoice("1")))
+            put = client.put("/v1/streams/ubl/documents/own", content=sbdh(invoice("2")))
+            assert [each.json()["duplicate"] for each in (posted, put)] == [is_duplicate] * 2
+            message = Message(sbdh(invoice("3")), document_id="sent", timestamp=datetime.now(UTC))
+            client.portal.call(service.intake.publish, [message], "ubl")
+            assert len(service.documents()) == 3
+
+
+def test_a_header_is_deleted_with_its_document_and_hidden_from_other_tenants(
+    client: TestClient, service: Service
+) -> None:
+    number = client.post("/v1/streams/ubl/documents", content=sbdh(invoice())).json()["number"]
+    client.put("/v1/tenants/acme", json={"streams": ["cap"]}).raise_for_status()
+    key = client.post("/v1/keys", json={"name": "app", "tenant": "acme", "scopes": ["read"]}).json()["key"]
+    assert client.get(f"/v1/documents/{number}/header", headers={"Authorization": f"Bearer {key}"}).status_code == 404
+    with service.store.writing() as connection:
+        connection.execute(tables.document.delete())
+        assert connection.execute(tables.document_header.select()).all() == []
 
 
 @pytest.mark.parametrize(

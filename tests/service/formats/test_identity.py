@@ -1,7 +1,6 @@
 """Which format a document is in, and which id it gets."""
 
 import hashlib
-from pathlib import Path
 
 import pytest
 from fastapi.testclient import TestClient
@@ -11,7 +10,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint
 from sardonyx.publishing.intake.policy import FILES
-from tests.service.conftest import client_of, make
+from sardonyx.service import Service
 from tests.service.formats.conftest import Driver
 from tests.support.formats import alert, invoice, sbdh, statement
 from tests.support.shared_data import DATA, needs_data
@@ -73,15 +72,14 @@ def test_a_refused_namesake_can_be_replayed(driver: Driver) -> None:
     assert (replayed.refused, replayed.document_id[:2]) == (None, "1~")
 
 
-def test_documents_stored_under_a_hash_keep_that_id(tmp_path: Path) -> None:
+def test_documents_stored_under_a_hash_keep_that_id(client: TestClient, service: Service) -> None:
+    assert client.portal is not None
     other = invoice(supplier="forge")
     stored = {hashlib.blake2b(each.encode(), digest_size=16).hexdigest(): each for each in (CII, sbdh(invoice("2")))}
-    with client_of(service := make(tmp_path, streams={"ubl": {"profile": "ubl", "events": False}})) as client:
-        assert client.portal is not None
-        for name, payload in (stored | {"1": invoice(), f"1#{fingerprint(other)}": other}).items():
-            client.portal.call(service.publish, Document(name, payload, "ubl"))  # stores it whole
-            response = client.post("/v1/streams/ubl/documents", content=payload).json()
-            assert (response["document_id"], response["duplicate"]) == (name, True)
+    for name, payload in (stored | {"1": invoice(), f"1#{fingerprint(other)}": other}).items():
+        client.portal.call(service.publish, Document(name, payload, "ubl"))  # stores it whole
+        response = client.post("/v1/streams/ubl/documents", content=payload).json()
+        assert (response["document_id"], response["duplicate"]) == (name, True)
 
 
 @pytest.mark.parametrize(

@@ -172,7 +172,7 @@ envelopes:
   - root: StandardBusinessDocument
     namespace: http://www.unece.org/cefact/namespaces/StandardBusinessDocumentHeader
     documents: /env:*/*[not(self::env:StandardBusinessDocumentHeader)]
-    keep_uploads: true  # receivers route by the header, and an upload leaves no other copy of it
+    header: /env:*/env:StandardBusinessDocumentHeader  # receivers route by it
 
 examples:
   - title: More than 10,000 to pay

@@ -52,8 +52,9 @@ def with_stated_ids(
     has_stated_id = pc.and_kleene(is_read, stated.ids.is_valid())
     ids, origins = pc.if_else(has_stated_id, stated.ids, documents.ids), pc.dictionary_encode(stated.origins)
     suffixes = pa.array(map(fingerprint, origins.dictionary.to_pylist()), pa.large_string()).take(origins.indices)
+    hashes = content_ids(documents.payloads).cast(pa.large_string()) if has_stated_id.true_count else documents.ids
     facts = {
-        "former_id": pc.if_else(has_stated_id, documents.ids, None),
+        "former_id": pc.if_else(has_stated_id, hashes, None),
         "longer_id": pc.if_else(has_stated_id, concatenated([ids, "~", suffixes]), None),
         "is_recognised": stated.is_recognised,
     }

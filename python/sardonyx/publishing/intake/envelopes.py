@@ -93,4 +93,4 @@ def _log_deferred(streams: Streams, queries: Queries, stream: str) -> None:
 def _removed_envelopes(streams: Streams, stream: str) -> Sequence[Envelope]:
     """The envelopes that a stream may remove."""
     profile = streams.profile(stream)
-    return profile.envelopes if profile is not None and streams.settings.stream(stream).unwrap is not False else ()
+    return profile.envelopes if profile is not None and streams.settings.stream(stream).unwrap else ()

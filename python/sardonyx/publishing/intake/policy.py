@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 __all__ = ["ENTRIES", "FILES", "MESSAGES", "REPLAYS", "UPLOADS", "Policy"]
 
@@ -10,9 +10,8 @@ __all__ = ["ENTRIES", "FILES", "MESSAGES", "REPLAYS", "UPLOADS", "Policy"]
 class Policy(NamedTuple):
     """The differences between origins. Each decides issued ids, so the policy of an origin must not change."""
 
-    unwraps: Literal["all", "unless kept", "none"] = "unless kept"
-    """Which envelopes are unwrapped where a stream leaves `unwrap` unset; "none" also overrides that setting.
-    An envelope is kept if the publisher gave it an id, or if the profile says `keep_uploads`."""
+    unwraps: bool = True
+    """Whether envelopes are unwrapped, unless the stream has `unwrap: false`."""
     uses_stated_time: bool = False
     """Whether the timestamp is the time that the profile finds in a document, instead of the message's."""
     shortens_ids: bool = True
@@ -22,7 +21,7 @@ class Policy(NamedTuple):
     has_final_ids: bool = False
     """Whether a source's other content under a stored id is a duplicate, instead of getting a hash added to its id."""
     finds_retries: bool = False
-    """Whether a payload that is stored whole under its name is a duplicate, even if it would now get another id."""
+    """Whether a payload that is stored whole under its id or hash is a duplicate, whatever id it would get now."""
     skips_stored_contents: bool = False
     """Whether contents are left out that are stored inside an envelope of the same name. Otherwise they are left out
     only if their message is delivered again."""
@@ -30,11 +29,11 @@ class Policy(NamedTuple):
 
 MESSAGES = Policy()
 """For the records of Kafka, and for every source that names no policy."""
-FILES = Policy(unwraps="all", uses_stated_time=True, skips_stored_contents=True)
+FILES = Policy(uses_stated_time=True, skips_stored_contents=True)
 """For files, polled URLs, and the documents that feed entries carry or link to."""
 ENTRIES = Policy(has_final_ids=True)
 """For feed entries: an entry is the same although the feed around it has changed."""
 UPLOADS = Policy(shortens_ids=False, lengthens_given_ids=False, finds_retries=True)
 """For HTTP requests. Their publisher reads the response, so an overlong or reused id is refused."""
-REPLAYS = Policy(unwraps="none", shortens_ids=False)
+REPLAYS = Policy(unwraps=False, shortens_ids=False)
 """For the payloads of dead letters."""

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.inputs.messages import Message
 from sardonyx.inputs.trimmed import forms
 from sardonyx.model import Document
 from sardonyx.publishing.identity import Incoming, content_id, fingerprint, incoming, shortened
@@ -15,7 +14,6 @@ from sardonyx.publishing.references import References, Streams
 from sardonyx.store import Store
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.outlines import Outlines
-from sardonyx.store.reading.queries import Queries
 
 __all__ = ["Repeats"]
 
@@ -26,7 +24,8 @@ class Repeats:
     """Thread-safe; the methods may block."""
 
     def __init__(self, store: Store, streams: Streams) -> None:
-        self._streams, self._lookup, self._queries = streams, Lookup(store), Queries(store)
+        self._streams = streams
+        self._lookup = Lookup(store)
 
     def with_key(self, document: Document, idempotency_key: str) -> Document:
         """A document with its `repeat_key`, unless it states the id by which its repeats are recognised."""
@@ -50,36 +49,25 @@ class Repeats:
                 known.add(key)
         return kept
 
-    def unless_redelivered(self, message: Message, envelope: Document, contents: list[Document]) -> list[Document]:
-        """The contents of a message; or, if that very message was stored whole, that document, which is a duplicate.
-
-        A publisher may send an envelope again under the same id, so then the times must agree too. A stream with
-        `clock: arrival` does not store the times of its messages, so there the id and the content decide.
-        """
+    def unless_redelivered(self, envelope: Document, contents: list[Document]) -> list[Document]:
+        """The contents of an envelope; or, if it is stored whole under its id, that document, which is a duplicate."""
         name, payload = envelope.document_id, as_bytes(envelope.payload)
-        compares_times = message.document_id and envelope.stream not in self._streams.by_arrival
-        for number, stored in self._lookup.by_ids(envelope.stream, [name, f"{name}#{fingerprint(payload)}"]).values():
+        for _, stored in self._lookup.by_ids(envelope.stream, [name, f"{name}#{fingerprint(payload)}"]).values():
             if stored.payload in forms(payload):
-                known = self._queries.document(number) if compares_times else None
-                if known is None or known.timestamp == envelope.timestamp:
-                    return [replace(envelope, document_id=stored.document_id)]
-                self._warn_of_unwrapped(envelope)
+                return [replace(envelope, document_id=stored.document_id)]
         return contents
 
     def check_unwrapped(self, stream: str, name: str, envelope: bytes | str, new: list[Document]) -> None:
         """Warn if some of an envelope's documents, which are about to be published, are in a stored envelope."""
         references = References(self._streams, self._lookup)
         if new and len(not_published_whole(references, stream, shortened(name), envelope, new)) < len(new):
-            self._warn_of_unwrapped(Document(name, envelope, stream))
-
-    def _warn_of_unwrapped(self, envelope: Document) -> None:
-        remark = "the envelope was published whole, and now its documents are published"
-        self._streams.warn(envelope, "unwrapped", remark, _ADVICE)
+            remark = "the envelope was published whole, and now its documents are published"
+            self._streams.warn(Document(name, envelope, stream), "unwrapped", remark, _ADVICE)
 
     def check_whole(self, new: Sequence[Document]) -> None:
         """Warn of the envelopes that are about to be published whole, although one of their documents is stored."""
         references, settings = References(self._streams, self._lookup), self._streams.settings
-        for envelope in (each for each in new if each.stream and settings.stream(each.stream).unwrap is False):
+        for envelope in (each for each in new if each.stream and not settings.stream(each.stream).unwrap):
             contents = {each.facts.document_id or "": as_bytes(each.payload) for each in references.wrapped(envelope)}
             stored = self._lookup.by_ids(envelope.stream, contents)
             if any(found.document.payload == contents[name] for name, found in stored.items()):

@@ -25,6 +25,7 @@ from sardonyx.service.api.uploads import Upload
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
 from sardonyx.store.columns import PublishedColumns, parts_of
+from sardonyx.store.headers import Headers
 from sardonyx.store.records import Published
 
 __all__ = ["publish_upload", "router"]
@@ -211,6 +212,18 @@ def router(service: Service) -> APIRouter:
         return download(
             payload, "application/json" if is_json(payload) else "application/xml", _UNSAFE, service.settings.data
         )
+
+    @routes.get(
+        "/documents/{number}/header",
+        response_class=Response,
+        responses={**documented(404), 200: downloadable("The header", xml)},
+    )
+    def get_header(account: Caller, number: Number) -> Response:
+        """The header of the envelope that a document was taken out of, such as Peppol's SBDH."""
+        header = Headers(account.store).of(number, account.scope)
+        if header is None:
+            raise Problem(404, "unknown_document", f"there is no document number {number} that has a header")
+        return download(header, "application/xml", _UNSAFE, service.settings.data)
 
     @routes.get(
         "/documents/{number}/story",

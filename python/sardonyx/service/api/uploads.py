@@ -49,8 +49,6 @@ _LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_member
 class Upload:
     """The documents of one request."""
 
-    _policy = UPLOADS
-
     def __init__(
         self,
         service: Service,
@@ -330,11 +328,11 @@ class Upload:
         payload = document.payload or b""
         message = Message(payload, name, document.document_id, document.timestamp)
         try:
-            found = intake.read(message, self.stream, self._policy, self._limits)
+            found = intake.read(message, self.stream, UPLOADS, self._limits)
         except DocumentError as error:
             if isinstance(error, LimitError) and intake.may_be_envelope(self.stream, payload):
                 raise self._unreadable(error, "the envelope") from None
-            return [whole(message, self.stream, self._policy)]
+            return [whole(message, self.stream, UPLOADS)]
         if was_wrapped(found[0]):  # each part repeats the namespaces that it inherits
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
         return found
@@ -390,9 +388,6 @@ class Upload:
 
 class FormUpload(Upload):
     """The files of a form. Each is read like the body of a POST, and together they have the limits of one request."""
-
-    _policy = UPLOADS._replace(unwraps="all")
-    """As for a folder: the user still has the envelope, and rules read its contents."""
 
     def __init__(self, service: Service, request: Request) -> None:
         super().__init__(service, request, "", None, None)

@@ -47,6 +47,16 @@ document_alias = Table(
 """Hashes of the sender and id that an alert states and, after a `>`, of the alerts that it refers to.
 The alias of the id that the alert is stored under may be empty."""
 
+document_header = Table(
+    "sardonyx_document_header",
+    metadata,
+    Column(
+        "document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True, autoincrement=False
+    ),
+    Column("header", LargeBinary, nullable=False),
+)
+"""The header of the envelope that a document was the first to be taken out of, in UTF-8."""
+
 document_key = Table(
     "sardonyx_document_key",
     metadata,
