@@ -293,9 +293,8 @@ def test_a_record_outlasts_retention_and_its_reformatting_is_reported(rig, monke
     store, key, now = rig.service.store, Key("job", "shop"), datetime.now(UTC)
     rig.subscribe("s", "//r", "shop")
     context = Context(rig.service.stages.supervisor.shared, Memory(store, rig.service.clock, *key), nullcontext())
-    source = JobSettings(pipeline="job", record="r", skip_repeated_records=True, ignore_formatting=ignores).source(
-        context
-    )
+    settings = JobSettings(pipeline="job", record="r", skip_repeated_records=True, ignore_formatting=ignores)
+    source = settings.source(context)
     rig.run(look())
     run = Run.begin(store, key)
     assert send() == (1, 0)

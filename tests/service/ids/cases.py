@@ -1,6 +1,6 @@
 """Payloads for every rule that gives a document its id, and a service that receives them round by round.
 
-`issued.yaml` has the ids that release 0.2.0 gives. Receivers deduplicate by them, so they must not change.
+`issued.yaml` has the ids that they get. Receivers deduplicate by them, so a change needs an upgrade step.
 """
 
 from __future__ import annotations
@@ -59,7 +59,6 @@ CASES = {
     "given id of 990 bytes": steps(ALERT, CORRECTED, given="x" * 990, profile="cap"),
     "given id of 1000 bytes, envelope": steps(edxl(ALERT, alert("b")), given="x" * 1000, profile="cap", unwrap=True),
     "envelope": steps(edxl(ALERT, alert("b")), profile="cap"),
-    "envelope, unwrap true": steps(edxl(ALERT, alert("b")), profile="cap", unwrap=True),
     "envelope, unwrap false": steps(edxl(ALERT, alert("b")), profile="cap", unwrap=False),
     "envelope, unwrapped later": steps(edxl(ALERT), profile="cap", unwrap=False)
     + steps(edxl(ALERT), profile="cap", unwrap=True),
@@ -68,8 +67,7 @@ CASES = {
     "envelope, id of 1200 bytes": steps(edxl(alert("x" * 1200)), profile="cap"),
     "envelope, other format": steps(edxl(ORDER), profile="cap"),
     "atom envelope": steps(atom(ALERT, alert("b")), profile="cap"),
-    "kept envelope": steps(sbdh(invoice()), profile="ubl", clock="document"),
-    "kept envelope, unwrap true": steps(sbdh(invoice()), profile="ubl", clock="document", unwrap=True),
+    "peppol envelope": steps(sbdh(invoice()), profile="ubl", clock="document"),
     "header": steps(HEADER + statement(), profile="camt", clock="document"),
     "malformed": steps(ALERT[:-3], profile="cap"),
     "malformed envelope": steps(edxl(ALERT)[:-3], profile="cap"),

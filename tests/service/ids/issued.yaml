@@ -163,20 +163,11 @@ given id of 1000 bytes, envelope:
 envelope:
   "a b": [post, line, posted archive]
   "a@ b@": [post as a form with a time, file, archive in folder, record in folder, archive at url, url, link, record]
-  "given": [put, put archive]
-  "given@": [line with id, record with key]
   "3b1de8defc9924340f44b0bb17a39c9a": [replay, correction in the console]
   "excerpt@ a@ b@": [inline]
   "a": [prefilter]
-
-envelope, unwrap true:
-  "a b": [post, line, posted archive]
-  "a@ b@": [post as a form with a time, file, archive in folder, record in folder, archive at url, url, link, record]
   "given given#1": [put, put archive]
   "given@ given#1@": [line with id, record with key]
-  "3b1de8defc9924340f44b0bb17a39c9a": [replay, correction in the console]
-  "excerpt@ a@ b@": [inline]
-  "a": [prefilter]
 
 envelope, unwrap false:
   "3b1de8defc9924340f44b0bb17a39c9a": [post, line, posted archive, replay, correction in the console]
@@ -197,7 +188,7 @@ envelope, unwrapped later:
   "97e8f152dff6f4903e1af4358ba537a9": [post, line, posted archive, replay, correction in the console]
   "97e8f152dff6f4903e1af4358ba537a9@": [post as a form with a time]
   "given": [put, put archive]
-  "given@": [line with id]
+  "given@": [line with id, record with key]
   "file.xml": [file]
   "file.zip!/member.xml": [archive in folder]
   "dump.xml#0": [record in folder]
@@ -207,24 +198,21 @@ envelope, unwrapped later:
   "excerpt@ a@": [inline]
   "a": [prefilter]
   "issued-ids-0-N@ a@": [record]
-  "given@ given#7e0a7b0b877275f6@": [record with key]
 
 envelope, changed:
   "a b a!document_differs": [post, line, posted archive]
   "a@ b@ a!document_differs": [post as a form with a time]
-  "given given!document_differs": [put, put archive]
-  "given@ given!document_differs": [line with id]
   "3b1de8defc9924340f44b0bb17a39c9a d3492f9677227f976d81bc7760ea5e81": [replay, correction in the console]
   "a@ b@ a#aebe9ea9b6b1a0bd@": [file, archive in folder, record in folder, archive at url, url, link, record]
   "excerpt@ a@ b@ a#aebe9ea9b6b1a0bd@": [inline]
   "a": [prefilter]
-  "given@ given#82a77779fa5a7862@": [record with key]
+  "given given#1 given!document_differs": [put, put archive]
+  "given@ given#1@ given!document_differs": [line with id]
+  "given@ given#1@ given#aebe9ea9b6b1a0bd@": [record with key]
 
 envelope, no stated id:
   "c7b1916168e313468e7f4899d91c966c#07acb07d8479dd0b b": [post, line, posted archive]
   "c7b1916168e313468e7f4899d91c966c#07acb07d8479dd0b@ b@": [post as a form with a time]
-  "given": [put, put archive]
-  "given@": [line with id, record with key]
   "c7b1916168e313468e7f4899d91c966c": [replay, correction in the console]
   "file.xml#07acb07d8479dd0b@ b@": [file]
   "file.zip!/member.xml#07acb07d8479dd0b@ b@": [archive in folder]
@@ -235,6 +223,8 @@ envelope, no stated id:
   "excerpt@ URL#07acb07d8479dd0b@ b@": [inline]
   "b": [prefilter]
   "issued-ids-0-N#07acb07d8479dd0b@ b@": [record]
+  "given given#1": [put, put archive]
+  "given@ given#1@": [line with id, record with key]
 
 envelope, id of 1200 bytes:
   "": [post, post as a form with a time, line, posted archive]
@@ -263,28 +253,19 @@ envelope, other format:
 atom envelope:
   "a b": [post, line, posted archive]
   "a@ b@": [post as a form with a time, file, archive in folder, record in folder, link, inline, record]
-  "given": [put, put archive]
-  "given@": [line with id, record with key]
   "4e81bf8daa8ae803956f82d41bef3db8": [replay, correction in the console]
   "b@ a@": [archive at url, url]
   "a": [prefilter]
+  "given given#1": [put, put archive]
+  "given@ given#1@": [line with id, record with key]
 
-kept envelope:
-  "8b8a638bfad7e5ecc34fd1037165b498": [post, line, posted archive, replay, correction in the console]
-  "8b8a638bfad7e5ecc34fd1037165b498@": [post as a form with a time]
-  "given": [put, put archive]
-  "given@": [line with id, record with key]
-  "1": [file, archive in folder, record in folder, archive at url, url, link]
-  "": [inline, prefilter]
-  "issued-ids-0-N@": [record]
-
-kept envelope, unwrap true:
-  "1": [post, line, posted archive, file, archive in folder, record in folder, archive at url, url, link]
-  "1@": [post as a form with a time, record]
-  "given": [put, put archive]
-  "given@": [line with id, record with key]
+peppol envelope:
   "8b8a638bfad7e5ecc34fd1037165b498": [replay, correction in the console]
-  "": [inline, prefilter]
+  "given": [put, put archive]
+  "given@": [line with id, record with key]
+  "1": [file, archive in folder, record in folder, archive at url, url, link, post, line, posted archive, prefilter]
+  "": [inline]
+  "1@": [post as a form with a time, record]
 
 header:
   "S-7": [post, line, posted archive, file, archive in folder, archive at url, url, link, prefilter]

@@ -70,6 +70,7 @@ _ROUTES = {
         GET /v1/tenant
         GET /v1/documents
         GET /v1/documents/{number}
+        GET /v1/documents/{number}/header
         GET /v1/documents/{number}/story
         GET /v1/dead-letters
         GET /v1/subscriptions
