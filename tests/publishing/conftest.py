@@ -13,6 +13,7 @@ import pytest
 
 from sardonyx import Subscription
 from sardonyx.inputs.messages import Message
+from sardonyx.publishing.identity import content_id
 from sardonyx.publishing.writer import PipelinePublisher, Written, open_store
 from sardonyx.service.accounts import tenants
 from sardonyx.store import Delivery
@@ -24,7 +25,11 @@ Payload = str | bytes | Message
 
 
 def messages(*payloads: Payload) -> list[Message]:
-    return [it if isinstance(it, Message) else Message(it.encode() if isinstance(it, str) else it) for it in payloads]
+    """A payload is named by its hash, so that it has the same name when it is sent again."""
+    return [
+        it if isinstance(it, Message) else Message(it.encode() if isinstance(it, str) else it, content_id(it))
+        for it in payloads
+    ]
 
 
 class Executor:

@@ -317,7 +317,7 @@ def test_the_repairs_of_a_task_become_a_notice(store_database, make_rig):
     context = Context(rig.service.stages.supervisor.shared, Memory(store, rig.service.clock, *key), nullcontext())
     rig.run(look())
     writer = SourceWriter(store, rig.executor().writer, Run.begin(store, key), load(store, key).options)
-    replayed = [writer.publish([Message(b"<v>&#4;Q&A</v>"), Message(b"<v/>")]) for _ in range(2)]
+    replayed = [writer.publish([Message(b"<v>&#4;Q&A</v>", "1"), Message(b"<v/>", "2")]) for _ in range(2)]
     assert [(counts.notifications, counts.duplicates) for counts in replayed] == [(1, 0), (0, 1)]
     assert load(store, key).repaired == 2
     rig.run(look())

@@ -45,6 +45,11 @@ def test_earlier_states_and_equal_events_are_published_after_the_upgrade(tmp_pat
 
         session.operator.ok("POST", "/v1/streams/shop/documents", "<door>open</door>")
         assert added() == ["shop"]
+        for key, expected in (("first", []), ("second", ["shop"]), ("first", []), ("second", [])):
+            session.operator.ok(
+                "POST", "/v1/streams/shop/documents", "<door>open</door>", headers={"Idempotency-Key": key}
+            )
+            assert added() == expected
 
 
 @pytest.mark.parametrize("clock", ["document", "arrival"])

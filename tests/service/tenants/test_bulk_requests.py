@@ -29,6 +29,8 @@ from tests.support.formats import invoice, sbdh
 PATH, LINES = "/v1/streams/shop/documents", {"Content-Type": "application/x-ndjson"}
 FILTERS = {"z": "/o", 'é "\\,\n': "/o[@n mod 2 = 0]", "10": "/o[@n mod 3 = 0]", "9": "/o[@n = 7]", "\\.": "/o[@n > 5]"}
 FILTERS |= {f"many{at}": "/o[@n = 3]" for at in range(110)} | {"a\n\\.\nb\r": "/o[@n = 8]"}
+HASHED = {"events": False}
+"""The settings with which two services give equal ids to documents that have none."""
 
 
 def lines(first, count, **changes):
@@ -123,7 +125,7 @@ def made(monkeypatch):
 @pytest.mark.combinations_in_soak
 def test_columns_are_answered_and_stored_as_objects_are(site, request, monkeypatch, made, has_tenants):
     def run(site):
-        operator = site.start(SimulatedClock(), streams={"shop": {}}, broker={"limits": {"document_bytes": 50_000}})
+        operator = site.start(SimulatedClock(), streams={"shop": HASHED}, broker={"limits": {"document_bytes": 50_000}})
         subscribe(operator)
         operator.ok("PUT", "/v1/endpoints/hook", {"url": "http://127.0.0.1:1/"})
         operator.ok("POST", "/v1/endpoints/hook/pause")
@@ -229,7 +231,7 @@ def test_ids_that_a_profile_reads(site, request, monkeypatch, made):
 
     def run(site):
         limits = {"limits": {"document_bytes": 900_000}}
-        operator = site.start(SimulatedClock(), streams={"shop": {"profile": "ubl"}}, broker=limits)
+        operator = site.start(SimulatedClock(), streams={"shop": {"profile": "ubl", **HASHED}}, broker=limits)
         operator.subscribe("all", "/*")
         operator.subscribe("rare", "/*[*:Note = 'late']", language="xpath3", once_per="//*[local-name() = 'Party']")
         made.clear()
@@ -290,7 +292,7 @@ def test_events_and_a_tenant_that_publishes(site, request, monkeypatch, made):
     objects = []
 
     def run(site):
-        operator = site.start(SimulatedClock(), streams={"shop": {"events": True}}, result_copies_bytes=1000)
+        operator = site.start(SimulatedClock(), streams={"shop": {}}, result_copies_bytes=1000)
         user, other = site.tenant("acme", publish_streams=["shop"]), site.tenant("acme2")
         for each in (operator, user, other):
             each.subscribe("odd", "/o[@n mod 2 = 1]")
@@ -362,7 +364,7 @@ def test_local_times_stay_in_arrow_and_are_judged_as_in_objects(site, request, m
     objects = []
 
     def run(site):
-        operator = site.start(SimulatedClock(), streams={"shop": {}}, broker={"joins": {"time_zone": time_zone}})
+        operator = site.start(SimulatedClock(), streams={"shop": HASHED}, broker={"joins": {"time_zone": time_zone}})
         operator.subscribe("pairs", PAIRS, language="xscl")
         answers = [post(operator, rows)]
         assert len(operator.told("pairs")) == (2 if time_zone else 0)
@@ -381,7 +383,7 @@ def test_a_long_run_of_empty_lines_is_refused_line_by_line(site, request, monkey
     rows[448]["document_id"] = "0"  # a repeated id begins a new run
 
     def run(site):
-        return [post(site.start(SimulatedClock(), streams={"shop": {}}), rows)]
+        return [post(site.start(SimulatedClock(), streams={"shop": HASHED}), rows)]
 
     (answers,) = on_both_paths(site, request, monkeypatch, run)
     assert [answer.get("status") for answer in answers] == [None] * 448 + [409] + [422] * 63
@@ -392,7 +394,7 @@ def test_envelopes_leave_the_others_in_arrow(site, request, monkeypatch, made):
     objects = []
 
     def run(site):
-        operator = site.start(SimulatedClock(), streams={"shop": {"profile": "ubl", "unwrap": True}})
+        operator = site.start(SimulatedClock(), streams={"shop": {"profile": "ubl", **HASHED}})
         operator.subscribe("all", "/*")
         two = sbdh(invoice("No. 400", "another") + invoice("second"))
         named = {"document_id": "own", "payload": sbdh(invoice("a") + invoice("b"))}
@@ -430,7 +432,7 @@ def test_joins_leave_the_other_documents_in_arrow(site, request, monkeypatch, ma
     later._now += timedelta(seconds=1)
 
     def run(site):
-        operator = site.start(deepcopy(clock), streams={"shop": {}})
+        operator = site.start(deepcopy(clock), streams={"shop": HASHED})
         users = {owner: operator if owner == "operator" else site.tenant("acme") for owner in owners}
         for owner, user in users.items():
             user.load([{"id": "a", "query": "/*[not(@n mod 50)]"}, {"id": "z", "query": "/ship"}])
@@ -440,7 +442,7 @@ def test_joins_leave_the_other_documents_in_arrow(site, request, monkeypatch, ma
         answers = [post(operator, rows)]
         objects.append(len(made))
         answers.append(post(operator, [*(f"<r n='{n}'/>" for n in range(100)), rows[0], rows[100]]))
-        site.start(deepcopy(later), streams={"shop": {}})
+        site.start(deepcopy(later), streams={"shop": HASHED})
         answers.append(post(site.operator, ["<ship order='1' again=''/>"]))
         log = site.operator.get("/v1/notifications?limit=1000")
         return [*answers, tuple((entry["number"], entry["notification_id"]) for entry in log)]
@@ -468,14 +470,14 @@ def test_joins_on_another_stream_cost_few_objects_and_no_parse(site, made):
 
 
 def test_events_without_a_key_are_never_duplicates(site):
-    operator = site.start(streams={"shop": {"events": True}})
+    operator = site.start(streams={"shop": {}})
     ids = [each["document_id"] for _ in range(2) for each in post(operator, ["<o/>"] * 70)]
     assert len(set(ids)) == 140
     assert all(re.fullmatch("[0-9a-f]{32}", each) for each in ids)
 
 
 def test_a_few_bad_or_repeated_documents_leave_the_others_in_arrow(site, made):
-    operator = site.start(streams={"shop": {}})
+    operator = site.start(streams={"shop": HASHED})
     operator.subscribe("all", "/o")
     operator.subscribe("rare", "/p", once_per="/p")
     post(operator, ["<o n='700'/>"])

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from sardonyx.inputs.file_keys import modified_s
 from sardonyx.model import Document
-from sardonyx.publishing.identity import Incoming
+from sardonyx.publishing.identity import Incoming, content_id
 from sardonyx.publishing.intake.deduplication import with_final_ids
 from sardonyx.publishing.intake.policy import MESSAGES
 from sardonyx.publishing.references import References
@@ -42,12 +42,23 @@ class FormerIds:
             return file_s <= self._upgraded_at.timestamp()
         return self._now() < self._upgraded_at + _RETRIES
 
-    def uploaded(self, documents: Sequence[Document]) -> bool:
-        """Whether the store has a document of one upload under the id that the hash of that upload gives it."""
+    def uploaded(self, documents: Sequence[Document], idempotency_key: str) -> bool:
+        """Whether the store has a document of one upload under the id that the hash of that upload gives it.
+
+        The key of the stored document is unknown. The first key that comes counts as that key, unless it names a file.
+        """
         stream = documents[0].stream or ""
         lookup = self._references.lookup
         ids = list(filter(None, map(_hashed_id, documents)))
-        return bool(lookup.known_ids(stream, ids) or lookup.known_repeat_keys(upload_key(each, stream) for each in ids))
+        if not (stored := next(iter(lookup.by_ids(stream, ids).values()), None)):
+            return bool(lookup.known_repeat_keys(upload_key(each, stream) for each in ids))
+        if modified_s(idempotency_key) is not None:
+            return True
+        any_key, this_key = (content_id(f"{stored.number} was retried\n{key}") for key in ("", idempotency_key))
+        if known := lookup.known_repeat_keys([any_key, this_key]):
+            return this_key in known
+        lookup.add_repeat_keys([(stored.number, any_key), (stored.number, this_key)])
+        return True
 
     def consumed(self, records: Sequence[tuple[Document, datetime]]) -> list[bool]:
         """Whether the store has these very records, which come with their keys as ids and with their own times.

@@ -315,7 +315,7 @@ class Upload:
         key = line_key or self._request_key
         if key and intake.former_ids.may_know(key):
             hashed = self._read(document, "")
-            if intake.former_ids.uploaded(hashed):
+            if intake.former_ids.uploaded(hashed, key):
                 self._has_hashed_ids = True
                 return hashed
         if key:
