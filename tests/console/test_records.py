@@ -212,8 +212,17 @@ def test_a_mail_shows_the_matching_records_of_a_large_document(site, mailbox, he
 
 
 @on_both
-def test_uploaded_files_keep_their_names_and_copies_stay_duplicates(site):
+def test_an_uploaded_file_is_a_duplicate_only_under_its_own_name(site):
     user = site.start()
+    user.subscribe("all", "/*")
+    upload(user, {"monday.xml": "<a/>", "tuesday.xml": "<a/>"})
+    assert "1 was there already" in upload(user, {"tuesday.xml": "<a/>", "friday.xml": "<a/>"}).text_content()
+    assert user.told("all") == ["monday.xml", "tuesday.xml", "friday.xml"]
+
+
+@on_both
+def test_without_events_uploaded_files_keep_their_names_and_copies_stay_duplicates(site):
+    user = site.start(streams={"uploads": {"events": False}})
     user.ok("POST", "/v1/streams/uploads/documents", "<posted/>")
     user.subscribe("all", "/*")
     upload(user, {"monday.xml": "<a/>", "copy.xml": "<a/>", "posted.xml": "<posted/>"})

@@ -325,6 +325,7 @@ def test_the_migration_keeps_every_row(release, version, tmp_path):
         before = {select: set(database.execute(select)) for select in selects}
     asyncio.run(Service(tenants.settings_of(tmp_path / "data")).close())
     with closing(sqlite3.connect(tmp_path / "data" / "sardonyx.db")) as database:
+        assert database.execute("DELETE FROM source_item WHERE source_id = 'upgrade:ids'").rowcount == 1
         assert {select: set(database.execute(select)) for select in selects} == before
     for table in ("tenant", "confirmation", "shared_result", "derived_document", "join_snapshot"):
         assert any(rows for select, rows in before.items() if select.endswith(f" sardonyx_{table}")), table

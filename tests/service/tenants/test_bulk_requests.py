@@ -449,7 +449,7 @@ def test_joins_leave_the_other_documents_in_arrow(site, request, monkeypatch, ma
 
     first, repeated, (restarted,), _ = on_both_paths(site, request, monkeypatch, run)
     assert [n for n, answer in enumerate(first) if "pairs" in str(answer.get("subscriptions"))] == [200, 1199]
-    assert [n for n, answer in enumerate(repeated) if "warning" in answer] == [101]
+    assert [n for n, answer in enumerate(repeated) if answer["duplicate"]] == [100, 101]
     assert "pairs" in str(restarted["subscriptions"])
     if owners != ["operator", "tenant"]:  # with both, the documents are objects throughout
         # Each document that is routed to a tenant becomes one object, while its outcome stays in Arrow.
