@@ -22,6 +22,7 @@ BACK_TO_0031 = (
     "ALTER TABLE document DROP COLUMN time_form",
     "DROP TABLE sardonyx_join_period",
     "DROP TABLE sardonyx_stream_clock",
+    "DROP TABLE sardonyx_document_header",
     "UPDATE sardonyx_version SET version_num = '0031'",
 )
 """The statements that give a store the tables of release 0.7.0."""

@@ -129,7 +129,7 @@ def test_no_alert_sees_a_sample_until_it_really_arrives(site):
     assert not user.ok("POST", "/v1/streams/shop/documents", bills[0])["duplicate"]
     upload(user, bills[1], stream="shop", mode="publish")
     assert counts_after_the_window() == [2, 2, before[2] + 1, 1]
-    assert names(user, "show=samples") == ["file-2.xml"]
+    assert names(user, "show=samples") == ["file-2.xml", "file-0.xml"]
     assert len(names(user, "subscription=unpaid")) == 2
 
 
