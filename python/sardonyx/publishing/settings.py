@@ -39,16 +39,12 @@ class StreamRules(Settings, frozen=True):
         "brings, if any. `arrival`: always the time at which the service takes it. `null`: `arrival` if its profile "
         "has business dates, as `ubl` and `camt` do, unless it has `timestamps` or joins already follow its dates.",
     )
-    events: bool | None = Field(
-        default=None,
-        description="Whether equal messages are separate events. A retry then needs an id or an idempotency key. "
-        "`null`: no, and a dead letter says when a join may have lost an event.",
+    events: bool = Field(
+        default=True,
+        description="Whether equal messages are separate events. `false`: a document without an id is a duplicate if "
+        "the stream has an equal one, and the key of a Kafka record is its id.",
     )
-    unwrap: bool | None = Field(
-        default=None,
-        description="Whether the profile's envelopes are unwrapped. `null`: yes, except that HTTP "
-        "publishing keeps an SBDH whole, and any envelope for which the publisher gives an id.",
-    )
+    unwrap: bool = Field(default=True, description="Whether the profile's envelopes are unwrapped.")
     follow_references: bool = Field(
         default=True, description="Whether updates and cancellations reach the recipients of their public alert."
     )
@@ -105,9 +101,9 @@ class PublishingSettings(Settings, frozen=True):
         return {name: stream.keep_days for name, stream in self.streams.items()}
 
     @property
-    def event_streams(self) -> frozenset[str]:
-        """The streams in which equal messages are separate events."""
-        return frozenset(name for name, stream in self.streams.items() if stream.events)
+    def streams_without_events(self) -> frozenset[str]:
+        """The streams with `events: false`."""
+        return frozenset(name for name, stream in self.streams.items() if not stream.events)
 
     def stream(self, name: str | None) -> StreamRules:
         """The settings of a stream; the default ones for a stream that has none."""
@@ -116,13 +112,15 @@ class PublishingSettings(Settings, frozen=True):
     def with_stored(self, added_streams: Iterable[AddedStream]) -> Self:
         """These settings, in which a stream keeps its stored profile, retention and `clock: arrival` by default.
 
-        A stored stream without a clock is replaced as a whole, because settings files of earlier releases rely on that.
+        A stored stream without a clock loses its profile, because settings files of earlier releases rely on that.
         """
         completed = {}
         for added in added_streams:
-            if added.clock is None or (stream := self.streams.get(added.stream)) is None:
+            if (stream := self.streams.get(added.stream)) is None:
                 continue
             unstated = {"profile", "keep_days", "clock"} - stream.model_fields_set
+            if added.clock is None:
+                unstated &= set() if added.keep_days is None else {"keep_days"}
             if added.clock != "arrival" or added.stream in (self.broker.joins.timestamps or ()):
                 unstated.discard("clock")
             completed[added.stream] = stream.model_copy(update={key: getattr(added, key) for key in unstated})

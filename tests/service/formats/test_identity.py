@@ -100,7 +100,10 @@ def test_an_unrecognised_document_is_shown(client: TestClient, caplog: pytest.Lo
     url, warning = "/v1/streams/camt/documents", "the profile camt does not recognise"
     assert "warning" not in client.post(url, content=statement()).json()
     for _ in range(2):
-        assert warning in client.post(url, content=statement("urn:other")).json()["warning"]
+        assert (
+            warning
+            in client.post(url, content=statement("urn:other"), headers={"Idempotency-Key": "1"}).json()["warning"]
+        )
         response = client.put(f"{url}/named", content=invoice()).json()
     assert f"{warning} <Invoice>" in response["warning"]
     assert warning in caplog.text

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
-from itertools import chain, islice, repeat
+from itertools import islice
 from typing import Annotated, Any
 
 import pyarrow as pa
@@ -15,10 +13,8 @@ from pydantic_core import to_json
 
 from sardonyx._core import concatenated, is_json, json_texts
 from sardonyx.inputs.items import json_array
-from sardonyx.model import Document, is_unicode
+from sardonyx.model import is_unicode
 from sardonyx.publishing.identity import causal_order
-from sardonyx.publishing.intake.columns import as_objects
-from sardonyx.publishing.intake.events import LOST_EVENT
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
@@ -28,8 +24,8 @@ from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
-from sardonyx.store import columns
 from sardonyx.store.columns import PublishedColumns, parts_of
+from sardonyx.store.headers import Headers
 from sardonyx.store.records import Published
 
 __all__ = ["publish_upload", "router"]
@@ -86,9 +82,6 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
             published = [outcome for _, outcome in sorted(zip(order, published, strict=True))]
         else:
             published = await account.publish_many(documents) if documents else []
-    may_lose_events = not all(upload.has_ids) and account.stages.intake.events.is_watched(upload.stream)
-    if may_lose_events and any(outcome.is_duplicate for outcome in columns.by_form(published)[0]):
-        published = await asyncio.to_thread(_with_lost_event, account, upload, published)
     if upload.is_lines or upload.members:
         return Response(_results_json(published, upload), media_type="application/json")
     response = _summary(list(map(_result, published)))
@@ -96,20 +89,6 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
         return Response(to_json(response), media_type="application/json")
     del response["document_id"]
     return Response(to_json(response), response["status"], media_type="application/problem+json")
-
-
-def _with_lost_event(account: Account, upload: Upload, published: Sequence[Published]) -> Sequence[Published]:
-    """The outcomes, with a warning for the first duplicate that came without an id and that a join reads."""
-    has_ids = list(chain.from_iterable(map(repeat, upload.has_ids, upload.counts, strict=False)))
-    intake, dropped = account.stages.intake, dict[int, Document]()
-    for rows, part in columns.with_rows(published):
-        if not isinstance(part, PublishedColumns):
-            pairs = enumerate(zip(as_objects(upload.batch[rows], intake.profile), part, strict=True), rows.start)
-            dropped |= {at: document for at, (document, outcome) in pairs if outcome.is_duplicate and not has_ids[at]}
-    if (first := intake.events.check_upload(list(dropped.values()), account.scope.prefix)) is None:
-        return published
-    at = list(dropped)[first]
-    return columns.concatenated([published[:at], [replace(published[at], warning=LOST_EVENT)], published[at + 1 :]])
 
 
 def _results_json(published: Sequence[Published], upload: Upload) -> bytes:
@@ -195,14 +174,14 @@ def router(service: Service) -> APIRouter:
     async def publish_documents(
         account: Caller, stream: Stream, request: Request, timestamp: Timestamp = None, record: Record = None
     ) -> Response:
-        """Publish a document under the id that the stream's profile finds in it, or else under its hash.
+        """Publish a document under the id that the stream's profile finds in it, or else under a new id.
 
         Or publish many: a zip or tar archive, or `application/x-ndjson` lines with `payload` and optionally
-        `document_id` and `timestamp`, or a body that `record` splits. The response is then a list, with a result or a
-        problem for each member, line or record.
+        `document_id`, `idempotency_key` and `timestamp`, or a body that `record` splits. The response is then a list,
+        with a result or a problem for each member, line or record.
 
-        In a stream with the setting `events`, a new id replaces the hash. Send the header `Idempotency-Key` there, and
-        repeat its value in a retry.
+        Send a unique value in the header `Idempotency-Key`, and repeat it in a retry. Otherwise the retry is a new
+        document, unless the stream has `events: false`.
         """
         return await publish_upload(account, Upload(service, request, _name(stream), None, timestamp, record))
 
@@ -233,6 +212,18 @@ def router(service: Service) -> APIRouter:
         return download(
             payload, "application/json" if is_json(payload) else "application/xml", _UNSAFE, service.settings.data
         )
+
+    @routes.get(
+        "/documents/{number}/header",
+        response_class=Response,
+        responses={**documented(404), 200: downloadable("The header", xml)},
+    )
+    def get_header(account: Caller, number: Number) -> Response:
+        """The header of the envelope that a document was taken out of, such as Peppol's SBDH."""
+        header = Headers(account.store).of(number, account.scope)
+        if header is None:
+            raise Problem(404, "unknown_document", f"there is no document number {number} that has a header")
+        return download(header, "application/xml", _UNSAFE, service.settings.data)
 
     @routes.get(
         "/documents/{number}/story",

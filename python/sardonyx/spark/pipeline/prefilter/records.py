@@ -22,8 +22,8 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
     """A row for each document with the column `matches`; only nulls for a document that is not wanted.
 
     The value is the original one if that fits. A document that cannot be forwarded has a `refusal`, and its record
-    tells the service so. `has_unread_key` says whether the service, reading the source, would have used the key,
-    and `is_dated` whether a header replaces `timestamp`. `outline` is the content type of a value that is one.
+    tells the service so. `is_dated` says whether a header replaces `timestamp`.
+    `outline` is the content type of a value that is one.
     """
     source, has = settings.source, set(documents.columns)
     nothing = sf.lit(None).cast("binary")
@@ -45,7 +45,6 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         "decoded": sf.col("matches.payload"),
         "failure": failure,
         "is_dated": _has(own, "timestamp"),
-        "has_unread_key": (sf.length(key) > 0) & ~_has(own, "document-id"),
     }
     rows = documents.select(*(sf.when(is_sent, column).alias(name) for name, column in sent.items()))
 
@@ -80,7 +79,6 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         sf.when(sf.col("failure").isNotNull(), sf.struct("document_id", "failure.message")).alias("refusal"),
         "timestamp",
         "is_dated",
-        "has_unread_key",
         sf.when(sf.col("failure").isNull(), sf.col("outline")).alias("outline"),
     )
 
