@@ -8,7 +8,7 @@ from alembic import op
 from sardonyx.store.migrations.privileges import copy_privileges
 
 revision = "0035"
-down_revision = "0033"
+down_revision = "0034"
 
 
 def upgrade() -> None:

@@ -9,7 +9,7 @@ from alembic import op
 from sardonyx.notification_ids import notification_id
 
 revision = "0036"
-down_revision = "0034"
+down_revision = "0035"
 
 _NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 _ROWS = 5_000
