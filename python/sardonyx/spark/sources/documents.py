@@ -36,7 +36,7 @@ from sardonyx.spark.sources.frames import run_lookups
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
 from sardonyx.spark.sources.kafka_frames import PARTITION_COLUMNS, STATED, headers_of, read_task, transport_time
 from sardonyx.spark.sources.messages import headers_named
-from sardonyx.spark.sources.options import is_on, pipeline_files, without_marks
+from sardonyx.spark.sources.options import is_on, pipeline_files, source_files, without_marks
 from sardonyx.spark.sources.reader import SplitReader
 from sardonyx.spark.sources.records import document_rows, payload_rows
 from sardonyx.spark.sources.skipped.checks import OpenedFiles
