@@ -160,7 +160,7 @@ def test_results_gaps_tests_and_documents_without_a_profile(opened, settings, li
         ("Test from Sardonyx", "Notifications will arrive here."),
         ("a", "advice: Stay inside."),
         ("orders: o7", "item: Tea"),
-        ("Notifications were lost", "Some notifications were deleted as to"),
+        ("Notifications were lost", "Too many notifications were waiting, "),
     ]
 
 

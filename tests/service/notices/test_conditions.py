@@ -435,7 +435,7 @@ def test_a_stream_that_only_a_backlog_names_is_told(rig, has_failed):
     assert ["documents of the stream depot" in each for each in texts(rig, "source-warning")] == [True] * has_failed
 
 
-def test_a_document_that_joins_take_for_a_deleted_one_is_told(rig):
+def test_other_content_under_the_id_of_a_deleted_document_joins_without_a_warning(rig):
     rig.start()
     rig.subscribe()
     rig.publish(first := order(1))
@@ -443,7 +443,9 @@ def test_a_document_that_joins_take_for_a_deleted_one_is_told(rig):
         connection.execute(tables.document.delete())
     rig.publish(Document(first.document_id, order(2).payload, first.stream, first.timestamp))
     rig.run(rig.service.stages.joins.report_warnings())
-    assert ["its own id" in each for each in texts(rig, "stream-warning")] == [True]
+    assert texts(rig, "stream-warning") == []
+    rig.idle(200)
+    assert len({each.notification_id for each in rig.told()}) == 2
 
 
 def test_the_owner_is_told_of_a_join_that_a_hot_key_slows(rig):

@@ -22,6 +22,7 @@ from sardonyx import Fields, Limits, Subscription, read_tables
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.rows import DocumentColumns
+from sardonyx.notification_ids import FileIds, NotificationIds
 from sardonyx.spark import prepare, read
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.sources.files import FileSource
@@ -58,7 +59,9 @@ def read_task(storage=LOCAL, fields=FIELDS, *, explode=None, record=None, subscr
     reader = options.pop("reader", FileReader(record, by_offset=True, needs_records=True))
     source = SplitReader(storage, reader, **{"columns": DocumentColumns()} | options)
     layout = FlatRows(typed, explode, bool(subscriptions), "error")
-    return Task(source, ReadTask(reader, MatchTask(index, fields=typed), layout, 0))
+    return Task(
+        source, ReadTask(reader, MatchTask(index, ids=NotificationIds(files=FileIds("")), fields=typed), layout, 0)
+    )
 
 
 def with_work(task, **changes):
@@ -164,13 +167,14 @@ def test_a_small_file_is_read_whole_whatever_size_was_listed(tmp_path, listed_by
 def test_a_vanished_file_may_be_a_row_but_a_missing_mount_fails_the_task(tmp_path):
     (folder := tmp_path / "mount" / "day").mkdir(parents=True)
     (folder / "a.xml").write_text("<order/>")
-    task = read_task(LocalStorage((str(folder.parent),)))
+    of_read = DocumentColumns(is_strict=True)
+    task = read_task(LocalStorage((str(folder.parent),)), columns=of_read)
     tasks = planned(task, folder.parent)
     shutil.rmtree(folder)
     for storage in (task.source.storage, ARROW):
         with pytest.raises(FileNotFoundError, match="was listed"):
             rows_of(read_task(storage, needs_files=True), tasks)
-    for (row,) in (rows_of(task, tasks), rows_of(read_task(ARROW), tasks)):
+    for (row,) in (rows_of(task, tasks), rows_of(read_task(ARROW, columns=of_read), tasks)):
         assert (row["document_id"], row["error"]["kind"]) == (f"{folder}/a.xml", "missing_payload")
         assert "No such file" in row["error"]["message"]
     folder.parent.rmdir()
