@@ -16,16 +16,13 @@ import hashlib
 import os
 import struct
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args
+from typing import Any, Literal, NamedTuple, Protocol, cast, get_args
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import SettingsError
-
-if TYPE_CHECKING:
-    from sardonyx.model import Document
 
 IdRule = Literal["without_stream", "with_stream"]
 """Whether a notification's id depends on the stream of its document."""
@@ -66,6 +63,17 @@ class FileIds(NamedTuple):
     """The start of all such ids."""
 
 
+class _Document(Protocol):
+    """The fields of `Document`, whose module imports this one."""
+
+    @property
+    def document_id(self) -> str: ...
+    @property
+    def payload(self) -> bytes | str | None: ...
+    @property
+    def named_after(self) -> tuple[str, str] | None: ...
+
+
 class NotificationIds:
     """Makes ids by a rule. Thread-safe.
 
@@ -81,7 +89,7 @@ class NotificationIds:
         """In the service: each change of the rule, with the number of the last notification before it."""
         self._files = files
 
-    def identity(self, document: Document) -> str:
+    def identity(self, document: _Document) -> str:
         """The text that stands for a document in the methods `make` and `make_list`. It is mostly its id."""
         name = document.document_id
         if document.named_after is None or self.rule != "with_stream":
