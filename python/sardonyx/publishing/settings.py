@@ -116,13 +116,15 @@ class PublishingSettings(Settings, frozen=True):
     def with_stored(self, added_streams: Iterable[AddedStream]) -> Self:
         """These settings, in which a stream keeps its stored profile, retention and `clock: arrival` by default.
 
-        A stored stream without a clock is replaced as a whole, because settings files of earlier releases rely on that.
+        A stored stream without a clock loses its profile, because settings files of earlier releases rely on that.
         """
         completed = {}
         for added in added_streams:
-            if added.clock is None or (stream := self.streams.get(added.stream)) is None:
+            if (stream := self.streams.get(added.stream)) is None:
                 continue
             unstated = {"profile", "keep_days", "clock"} - stream.model_fields_set
+            if added.clock is None:
+                unstated &= set() if added.keep_days is None else {"keep_days"}
             if added.clock != "arrival" or added.stream in (self.broker.joins.timestamps or ()):
                 unstated.discard("clock")
             completed[added.stream] = stream.model_copy(update={key: getattr(added, key) for key in unstated})
