@@ -175,6 +175,19 @@ def test_alarms_and_dead_letters_follow_their_stream(store):
     assert values(store, tables.dead_letter.c.number) == [4, 5, 6, 7, 10]
 
 
+def test_the_rows_of_a_derived_stream_outlast_its_join_only_as_long_as_any_stream(store):
+    add(store, tables.document, {"number": 1, "stream": "c", "received_at": OLD})
+    for number, (stream, name) in enumerate([("derived", "reader"), (None, "reader"), ("derived", "gone")], 1):
+        row = {"number": number, "subscription_id": name}
+        add(store, tables.notification, row | {"details": Details("absence", stream=stream).json(), "notified_at": OLD})
+    add(store, tables.dead_letter, {"number": 1, "stream": "undeclared", "refused_at": OLD})
+    joins = [JoinWindow("reader", frozenset({"derived"}))]
+    retention.delete_old(store, {"a": 1}, NOW, {}, joins=joins)
+    assert values(store, tables.notification.c.number) == [1, 2, 3]
+    retention.delete_old(store, {"a": 1, "c": 1}, NOW, {}, joins=joins)
+    assert (values(store, tables.notification.c.number), values(store, tables.dead_letter.c.number)) == ([], [1])
+
+
 def test_a_tenant_loses_its_oldest_notifications_beyond_its_quota(store, monkeypatch):
     """A notification has 205 bytes, and an expired document 1,000 more. The operator has no quota."""
     monkeypatch.setattr("sardonyx.store.service.maintenance.backlogs._PAGE_ROWS", 2)

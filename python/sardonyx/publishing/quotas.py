@@ -89,7 +89,8 @@ class Quotas(Settings, frozen=True):
         ge=1,
         le=2**50,
         description="Notifications that its endpoints have not received, with the documents that these keep past "
-        "`keep_days`. Beyond it, the oldest are deleted, and their endpoints get a `gap`.",
+        "`keep_days`. Beyond it, the oldest are deleted, and their endpoints get a `gap`. Its joins may keep as many "
+        "bytes of documents past `keep_days`, and lose the oldest beyond that.",
     )
     buffered_bytes: int = Field(
         default=16 * _MIB,

@@ -14,13 +14,13 @@ from zoneinfo import ZoneInfo
 
 from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.notices.quiet_streams import QuietStreams
-from sardonyx.service.notices.retention import report_holders
+from sardonyx.service.notices.retention import report_holders, report_shortened
 from sardonyx.service.watching import Watch
 from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
 from sardonyx.store.db.failures import DATABASE_ERRORS, failure_of
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.joins.join_windows import JoinWindow, JoinWindows
+from sardonyx.store.joins.join_windows import JoinWindows
 from sardonyx.store.joins.late_joins import LateJoins
 from sardonyx.store.service.counters import periods
 from sardonyx.store.service.counters.writing import CounterWriter
@@ -28,6 +28,7 @@ from sardonyx.store.service.maintenance import retention
 from sardonyx.store.service.maintenance.counting import count_matches, mark_reported, silent
 from sardonyx.store.service.maintenance.limits import Limits
 from sardonyx.store.service.maintenance.owed import Owed
+from sardonyx.store.service.maintenance.window_quotas import WindowQuotas
 from sardonyx.system.backoff import Backoff
 
 __all__ = ["Maintenance"]
@@ -65,6 +66,7 @@ class Maintenance:
         self._deleting = asyncio.Lock()
         self._owed = Owed()
         self._join_windows = JoinWindows(stages.store, stages.settings.broker.joins)
+        self._window_quotas = WindowQuotas(stages.store)
         self._not_before = 0.0
         self._started_at: datetime | None = None
         """The service's start, until retention has run for that time."""
@@ -254,16 +256,18 @@ class Maintenance:
             late_joins = await asyncio.to_thread(LateJoins, self._store)
             up_to = await asyncio.to_thread(self._deletable, late_joins)
             keep_days = dict(self._publishing.population.keep_days)  # another thread may add a stream
-            joins = await asyncio.to_thread(self._windows, now) if any(keep_days.values()) else []
+            quotas = self._backlog_bytes()
+            limits = await asyncio.to_thread(self._limits, keep_days, now, quotas)
             unfinished = await asyncio.to_thread(
                 retention.delete_old, self._store, keep_days, now, gaps, up_to, spared=late_joins.documents,
                 is_start=is_start, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES, is_resumed=is_resumed,
                 connections=stages.settings.retention_connections, seconds=seconds, stop=stop,
-                keeps_uncounted=is_counted, joins=joins, backlog_bytes=self._backlog_bytes(), owed=self._owed,
+                keeps_uncounted=is_counted, joins=limits.joins, backlog_bytes=quotas, owed=self._owed,
             )  # fmt: skip
             if not unfinished:
-                limits = Limits(keep_days, now, joins)
-                await asyncio.to_thread(report_holders, self._store, self._publishing.conditions, limits, self._owed)
+                await asyncio.to_thread(
+                    report_holders, self._store, self._publishing.conditions, limits, self._owed, stages.exported_up_to
+                )
             return unfinished
         finally:
             stop.set()  # after a cancellation, the thread would hold up the end of the process
@@ -272,8 +276,11 @@ class Maintenance:
             for name in list(gaps):
                 await stages.delivery.change(name)
 
-    def _windows(self, now: datetime) -> list[JoinWindow]:
-        return self._join_windows.read(now, self._joins.status.stream_sets())
+    def _limits(self, keep_days: dict[str, float | None], now: datetime, quotas: dict[str, int]) -> Limits:
+        joins = self._join_windows.read(now, self._joins.status.stream_sets()) if any(keep_days.values()) else []
+        limits, losers = self._window_quotas.shorten(Limits(keep_days, now, joins), quotas)
+        report_shortened(self._publishing.conditions, losers)
+        return limits
 
     def _backlog_bytes(self) -> dict[str, int]:
         owners = map(self._stages.tenants.get, self._stages.tenants)

@@ -1,14 +1,20 @@
 """Retention spares the documents within the window of a join, and whatever an undelivered alarm needs."""
 
+import shutil
 from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from sardonyx import Document, Subscription
+from sardonyx.joins.engine import Pause
+from sardonyx.model import to_microseconds
 from sardonyx.service.accounts import editing, endpoints
 from sardonyx.store import Delivery, completeness, tables
+from sardonyx.store.joins import join_advances
+from sardonyx.store.joins.open_deadlines import open_since_us
 from sardonyx.store.migrations import former_retention
+from sardonyx.store.service.maintenance import window_quotas
 from tests.service.conftest import stop_jobs
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, on_both, order, ship
 from tests.support.databases import sql
@@ -107,6 +113,82 @@ def test_the_window_of_a_paused_join_counts_from_its_pause(rig, tenant):
     assert "subscription-rebuilt" not in str(conditions(rig))
 
 
+@pytest.mark.parametrize("has_traffic", [False, True])
+def test_a_pause_keeps_the_requests_whose_deadlines_an_outage_holds(rig, has_traffic):
+    rig.start(streams=LIMITED, publisher_retry_seconds=60 * has_traffic)
+    rig.subscribe(within("10 d"))
+    backdate(rig, tables.subscription.c.changed_at)
+    publish(rig, order(1))
+    rig.idle(1)
+    wait(rig, 35)
+    if has_traffic:
+        publish(rig, ship(2, 0))
+    editing.pause(rig.account, "watch")
+    wait(rig, 0)
+    assert "o1" in stored(rig)
+    editing.resume(rig.account, "watch")
+    rig.idle(90)
+    assert [name for name, _ in reported(rig)] == ["o1"]
+
+
+def test_deadlines_are_open_since_the_last_frontier_of_a_source_that_fails(rig):
+    store = rig.start().store
+    publish(rig, order(1))
+    now = rig.clock.now()
+    reads = [[("depot", 5)], [("depot", 7), ("other", 1)], [("depot", None), ("other", 1)], []]
+    pauses = [Pause([], [], [], read, documents_follow=False) for read in reads]
+    logged = [join_advances.Advance("", 0, [], 0, now + timedelta(hours=n), 0, each) for n, each in enumerate(pauses)]
+    with store.writing() as connection:
+        join_advances.write(connection, [*logged, join_advances.Advance("", 0, [], 0, now + timedelta(days=1))], None)
+    found = [open_since_us(store, "", ["shop", "depot"], 1, advance) for advance in (1, 3, 5)]
+    assert found == [5, 7, to_microseconds(now)]
+
+
+@on_both
+def test_the_joins_of_a_tenant_keep_no_more_than_its_quota(rig, monkeypatch):
+    """Two documents fit."""
+    monkeypatch.setattr(window_quotas, "_RUN_BYTES", 1)
+    rig.start(streams=LIMITED)
+    rig.become("acme", backlog_bytes=700)
+    rig.subscribe()
+    editing.pause(rig.account, "watch")
+    for document in (order(1), ship(2, 0), order(3), order(4)):
+        publish(rig, document)
+        rig.clock.move(timedelta(days=1))
+    wait(rig, 27.5)
+    assert stored(rig) == ["o1", "o3", "o4", "s2"]
+    assert "subscription-rebuilt" not in str(conditions(rig))
+    for _ in range(2):
+        wait(rig, 5)
+        assert stored(rig) == ["o3", "o4"]
+        known = rig.service.stages.publishing.conditions.of("@acme:watch", "")
+        assert [(key.kind, loss.events) for key, loss in known.items()] == [("subscription-rebuilt", 1)]
+
+
+def test_a_lost_snapshot_keeps_the_overdue_alarms_also_of_a_chain(rig):
+    rig.start(streams=LIMITED | {"other": {"keep_days": 1}})
+    rig.subscribe("shop/order[id->a] FOLLOWED BY{a = b, 10 d} shop/order[id->b] PUBLISH again", "publisher")
+    rig.subscribe("again//id->a NOT FOLLOWED BY{a = b, 1 d} depot/ship[order->b]", "chained")
+    rig.subscribe(within("10 d"))
+    backdate(rig, tables.subscription.c.changed_at)
+    publish(rig, order(1))
+    publish(rig, replace(order(1), document_id="o1 again"), Document("x", "<x/>", "other"))
+    wait(rig, 35)
+    rig.stop()
+    shutil.rmtree(rig.folder / "data" / "joins")
+    rig.start()
+    assert sorted(name for name, _ in reported(rig)) == ["o1", "o1 again"]
+    assert rig.told("chained")
+
+
+def test_a_join_that_holds_documents_through_a_large_ahead_is_named(rig):
+    rig.start(streams=LIMITED, broker={"joins": {"ahead_by_stream": {"shop": timedelta(days=60)}}})
+    rig.subscribe()
+    publish(rig, ship(1, 0))
+    wait(rig, 35)
+    assert (stored(rig), conditions(rig)) == (["s1"], [("retention-held", "depot", "join 'watch'")])
+
+
 @pytest.mark.parametrize(
     ("queries", "kept"),
     [
@@ -132,7 +214,8 @@ def test_a_finite_window_holds_the_streams_that_its_join_depends_on(rig, queries
     assert stored(rig) == kept
 
 
-def test_an_order_that_only_an_endpoint_holds_gives_no_false_alarm_after_an_edit(rig):
+@pytest.mark.parametrize("cause", ["edit", "pause", "lost snapshot"])
+def test_an_order_that_only_an_endpoint_holds_gives_no_false_alarm_in_a_replay(rig, cause):
     rig.start(streams=LIMITED)
     rig.account.register(Subscription("orders", "/order"), paused_endpoint(rig))
     rig.subscribe()
@@ -140,7 +223,16 @@ def test_an_order_that_only_an_endpoint_holds_gives_no_false_alarm_after_an_edit
     publish(rig, order(1), ship(1, 0))
     wait(rig, 31)
     assert stored(rig) == ["o1"]
-    rig.subscribe(within("2 min"))
+    assert conditions(rig) == [("retention-held", "shop", "endpoint 'desk'")]
+    if cause == "edit":
+        rig.subscribe(within("2 min"))
+    elif cause == "pause":
+        editing.pause(rig.account, "watch")
+        editing.resume(rig.account, "watch")
+    else:
+        rig.stop()
+        shutil.rmtree(rig.folder / "data" / "joins")
+        rig.start()
     assert reported(rig) == []
     assert conditions(rig) == [("retention-held", "shop", "endpoint 'desk'")]
 

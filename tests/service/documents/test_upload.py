@@ -202,7 +202,7 @@ def test_the_settings_file_overrides_only_the_keys_that_it_states(site):
         "timed": ("ubl", None, "document"),
         "cap": ("cap", None, "document"),
         "uploads": (None, None, "document"),
-        "released": (None, None, "document"),
+        "released": (None, 30, "document"),
         "joined": (None, None, "document"),
     }
     population = site.service.stages.publishing.population

@@ -73,6 +73,21 @@ def test_the_endpoints_that_hold_expired_documents_are_named(rig, service):
     assert service.documents(stream="old") == []
 
 
+def test_a_delay_and_a_stalled_export_are_named(rig, service):
+    service.register(Subscription("later", "/b"), delay=timedelta(days=10))
+    rig.publish(Document("delayed", "<b/>", "old"))
+    service.stages.exported_up_to = 2
+    rig.clock.move(timedelta(days=2))
+    rig.run(service.tidy())
+    (notice,) = rig.notices_after(hours=1)
+    text = "".join(notice.itertext())
+    assert notice.get("kind") == "retention-held" and "delay_seconds" in text and "not exported" in text
+    service.stages.exported_up_to = 100
+    rig.run(service.tidy())
+    known = service.stages.publishing.conditions.of("", "old")
+    assert [key.cause for key, held in known.items() if held.until is None] == ["delay"]
+
+
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_the_deletion_of_undelivered_notifications_is_told(rig, service, is_killed):
     async def lose_one():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime
 from functools import cache, partial
 from itertools import batched
@@ -22,7 +22,9 @@ from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import tables
 from sardonyx.store.contents import select_among
 from sardonyx.store.db.database import Database
-from sardonyx.store.scope import prefix_in
+from sardonyx.store.joins.join_snapshots import OPERATOR
+from sardonyx.store.joins.open_deadlines import open_since_us
+from sardonyx.store.scope import prefix_in, tenant_of
 from sardonyx.store.status import IS_PAUSED
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.tabular import FIELDS
@@ -36,7 +38,7 @@ _document = tables.document.c
 _JOINS = (
     sa.select(
         *_subscription["number", "version", "subscription_id", "is_isolated", "suspended_at", "changed_at"],
-        *_rebuild["document", "former", "paused_document", "paused_us"],
+        *_rebuild["document", "advance", "former", "paused_document", "paused_advance", "paused_us"],
         IS_PAUSED.label("is_paused"),
     )
     .outerjoin_from(tables.subscription, tables.join_rebuild, _rebuild.subscription == _subscription.number)
@@ -95,6 +97,7 @@ class JoinWindows:
                 publishers[_owner(join), shape.published].add(shape)
         origins = cache(partial(_origins, publishers, readable))
         margin_us = cache(self._margin_us)
+        open_us = cache(partial(open_since_us, self._store))
 
         @cache
         def running_end_us(owner: str, streams: frozenset[str] | None) -> int:
@@ -109,7 +112,9 @@ class JoinWindows:
                 former_us = origins(owner, former)[1]
                 length_us = max(length_us, former_us) if former_us < FOREVER_US else length_us
             window = JoinWindow(join.subscription_id, streams, shape.published and owner + shape.published)
-            end_us = _end_us(join, running_end_us(owner, streams))
+            end_us = _end_us(
+                join, running_end_us(owner, streams), partial(open_us, tenant_of(owner) or OPERATOR, streams)
+            )
             if end_us is not None and length_us < FOREVER_US:
                 start, needed_since = (
                     from_microseconds(max(end_us - length_us - extra_us, 0)) for extra_us in (0, margin_us(streams))
@@ -193,10 +198,19 @@ def _origins(
     return None if None in streams else frozenset(filter(None, streams)), length_us
 
 
-def _end_us(join: Any, running_end_us: int) -> int | None:
-    """The time from which the window of a row of `_JOINS` counts back; None if the join has no state to rebuild."""
+def _end_us(join: Any, running_end_us: int, open_us: Callable[[int, int], int | None]) -> int | None:
+    """The time from which the window of a row of `_JOINS` counts back; None if the join has no state to rebuild.
+
+    `open_us` is `open_since_us` for the join. No engine has the deadlines that were open at a pause or an edit.
+    """
     if join.paused_document is not None and (join.suspended_at is None or join.is_paused):
-        return int(join.paused_us)
-    if join.suspended_at is not None:
+        end_us = int(join.paused_us)
+        since_us = open_us(join.paused_document, join.paused_advance)
+    elif join.suspended_at is not None:
         return None
-    return running_end_us if join.document is None else min(running_end_us, to_microseconds(join.changed_at))
+    elif join.document is None:
+        return running_end_us
+    else:
+        end_us = min(running_end_us, to_microseconds(join.changed_at))
+        since_us = None if join.former is None else open_us(join.document, join.advance)
+    return end_us if since_us is None else min(end_us, since_us)

@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby, islice
-from operator import attrgetter, itemgetter
+from operator import itemgetter
 from typing import NamedTuple
 
 from sardonyx.broker import Broker
@@ -25,6 +25,7 @@ from sardonyx.joins.rebuilt import RebuiltState
 from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document, to_microseconds
 from sardonyx.service.joins.engines.former_rules import join_as_logged
+from sardonyx.service.joins.engines.usable_documents import first_usable_arrival_of
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, completeness
 from sardonyx.store.db.fence import fence_of
@@ -47,7 +48,6 @@ _REPLAYED = 50
 _GROUP_OWNERS = 200
 """The most snapshots in one transaction."""
 _GROUP_BYTES = 16 * 2**20
-_registered = attrgetter("changed_at")
 _log = logging.getLogger("sardonyx")
 
 
@@ -56,6 +56,14 @@ class _Position(NamedTuple):
 
     document: int
     advance: int
+
+
+class _Beginning(NamedTuple):
+    """When some joins begin in a replay."""
+
+    moment: datetime
+    is_registration: bool
+    """Otherwise it is their first usable arrival, and they must meet no document that has arrived earlier."""
 
 
 class JoinMemory(ABC):
@@ -275,15 +283,16 @@ class JoinMemory(ABC):
         return None
 
     def _rebuild(self, owners: Collection[str]) -> None:
-        """Make states from the stored documents and advances. Each join meets those after its registration."""
+        """Make states from the stored documents and advances. Each join meets those after its beginning."""
         joins = {owner: self._registrations(owner) for owner in owners}
         first = {owner: min(each.changed_at for each in own) for owner, own in joins.items() if own}
         start = history.last_document(self._store, before=min(first.values(), default=None))
+        beginnings = {owner: self._beginnings(owner, own) for owner, own in joins.items()}
         with self._emptied(owners) as add, self._replaying(owners) as periods:
             due = (
-                (moment, partial(add, owner, list(together)))
-                for owner, own in joins.items()
-                for moment, together in groupby(sorted(own, key=_registered), _registered)
+                (beginning, partial(add, owner, together))
+                for owner, own in beginnings.items()
+                for beginning, together in own.items()
             )
             positions = dict.fromkeys(first, _Position(start, 0))
             full = self._replay(positions, periods, sorted(due, key=itemgetter(0)), start)
@@ -299,11 +308,23 @@ class JoinMemory(ABC):
         self._unsaved.update(owners)
         self._save(owners)
 
+    def _beginnings(self, owner: str, joins: Sequence[Registration]) -> dict[_Beginning, list[Registration]]:
+        """An owner's joins by their registration, or by the first arrival that is usable for them if that is later."""
+        broker = self._broker_of(owner)
+        deleted = completeness.complete_since(self._store, self._streams([owner]))
+        beginnings: dict[_Beginning, list[Registration]] = {}
+        for join in joins:
+            name = join.subscription.subscription_id
+            usable = None if broker is None else first_usable_arrival_of(broker.index, name, deleted, self.now())
+            moment = max(join.changed_at, usable or join.changed_at)
+            beginnings.setdefault(_Beginning(moment, moment == join.changed_at), []).append(join)
+        return beginnings
+
     def _replay(
         self,
         after: Mapping[str, _Position],
         periods: Sequence[Period],
-        events: Iterable[tuple[datetime, Callable[[], object]]] = (),
+        events: Iterable[tuple[_Beginning, Callable[[], object]]] = (),
         empty_until: int = 0,
     ) -> set[str]:
         """Let each owner's joins meet the documents and advances after a position; what they found is in the store.
@@ -323,8 +344,10 @@ class JoinMemory(ABC):
         reception = Reception(self._settings, is_replay=True)
         due = deque(events)
 
-        def repeat(logged: Logged) -> None:
-            while due and due[0][0] <= logged.advance.advanced_at:
+        def repeat(logged: Logged, next_arrival: datetime | None = None) -> None:
+            while due and (beginning := due[0][0]).moment <= logged.advance.advanced_at:
+                if not beginning.is_registration and next_arrival is not None and next_arrival < beginning.moment:
+                    break
                 due.popleft()[1]()
             owner = owners[logged.advance.tenant]
             if self._repeat(owner, logged, after, period_of(periods, advance=logged.number)):
@@ -341,9 +364,9 @@ class JoinMemory(ABC):
                 while advance is not None and advance.document < number:
                     meet(page[start:position])
                     start = position
-                    repeat(advance)
+                    repeat(advance, document.arrival)
                     advance = next(advances, None)
-                while due and document.arrival is not None and due[0][0] <= document.arrival:
+                while due and document.arrival is not None and due[0][0].moment <= document.arrival:
                     meet(page[start:position])
                     start = position
                     due.popleft()[1]()

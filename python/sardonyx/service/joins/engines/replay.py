@@ -29,6 +29,7 @@ from sardonyx.service.joins.engines.join_state import JoinMemory, tenant_key
 from sardonyx.service.joins.engines.replayed_frontiers import HOLD, Delay, Frontiers, ReplayedFrontiers, frontiers_at
 from sardonyx.service.joins.engines.replayed_samples import ReplayedSamples
 from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_absences, settle_others
+from sardonyx.service.joins.engines.usable_documents import first_usable_arrival
 from sardonyx.settings import microseconds
 from sardonyx.store import Store, completeness
 from sardonyx.store.documents import runs
@@ -255,12 +256,9 @@ class Replay:
             self._register(self._unbegun.pop())
 
     def _first_usable_arrival(self) -> datetime | None:
-        """An earlier request is overdue. Retention may have spared it for an endpoint, and deleted its reply."""
         deleted = completeness.complete_since(self._store, self._streams) if self._can_hold else {}
-        if not deleted:
-            return None
         end_us = min(row.paused_us for row in self.rebuilds) if self.is_resumed else to_microseconds(self._memory.now())
-        return min(max(deleted.values()), from_microseconds(max(end_us - self._reach_us, 0)))
+        return first_usable_arrival(deleted, self._streams, end_us - self._reach_us)
 
     def _frontiers_of(self, stored: tuple[int, Document]) -> Frontiers | None:
         """The frontiers for a past document; None for the logged ones. A reply that once counted must count again."""

@@ -12,6 +12,8 @@ from sardonyx.store.scope import NOTICES, prefix_in
 __all__ = ["Limits", "is_of_notices"]
 
 _NOTICE_DAYS = 30.0
+_USUAL_MARGIN = timedelta(days=1)
+"""A join whose `ahead` and `lateness` hold documents for less does not count as their holder."""
 
 
 def is_of_notices(stream: str) -> bool:
@@ -25,6 +27,7 @@ class Limits:
     def __init__(self, keep_days: Mapping[str, float | None], now: datetime, joins: Sequence[JoinWindow] = ()) -> None:
         self.keep_days = dict(keep_days)
         self.now = now
+        self.joins = joins
         self._joins = {join.subscription_id: join for join in joins}
         self._publishers = defaultdict[str, list[JoinWindow]](list)
         self._needed_since: dict[str | None, datetime] = {}
@@ -55,23 +58,31 @@ class Limits:
         """The cutoff for a notification or dead letter that refers to no stored document.
 
         A derived stream without a limit follows the streams that it is made from, and a join's row without a stream
-        follows the streams of the join. If those are unknown, the row stays as long as any of the `stored` streams.
+        follows the streams of the join. If those are unknown, as after the removal of the join that published to a
+        stream, the row stays as long as any of the `stored` streams.
         """
-        if stream is not None and (stream not in self._publishers or self.expiry(stream) is not None):
+        if stream is not None and self.expiry(stream) is not None:
             return self.cutoff(stream)
-        if stream is not None:
-            joins = self._publishers[stream]
-        elif subscription_id is not None:
-            joins = [self._joins.get(subscription_id) or JoinWindow(subscription_id, None)]
-        else:
+        origins: list[Collection[str] | None]
+        if stream is not None and stream in self._publishers:
+            origins = [join.streams for join in self._publishers[stream]]
+        elif subscription_id is None or stream in stored:
             return None
-        cutoffs = [self.cutoff(name) for join in joins for name in join.streams or stored]
+        else:
+            origins = [join.streams if stream is None and (join := self._joins.get(subscription_id)) else None]
+        known = (own if own and all(name in stored or self.expiry(name) for name in own) else stored for own in origins)
+        cutoffs = [self.cutoff(name) for streams in known for name in streams]
         return None if None in cutoffs else min(filter(None, cutoffs), default=None)
 
-    def joins_past_expiry(self, stream: str) -> Iterator[str]:
-        """The ids of the joins whose windows reach further back in a stream than its `keep_days`."""
+    def joins_past_expiry(self, stream: str) -> Iterator[tuple[str, bool]]:
+        """The ids of the joins that reach further back in a stream than its `keep_days`, and whether the window does.
+
+        Otherwise only the margin of `ahead` and `lateness` does.
+        """
         if (expiry := self.expiry(stream)) is None or self.cutoff(stream) == expiry:
             return
         for join in self._joins.values():
-            if join.start is not None and join.start < expiry and (join.streams is None or stream in join.streams):
-                yield join.subscription_id
+            if join.needed_since is not None and (join.streams is None or stream in join.streams):
+                is_by_window = join.start is not None and join.start < expiry
+                if is_by_window or expiry - join.needed_since > _USUAL_MARGIN:
+                    yield join.subscription_id, is_by_window
