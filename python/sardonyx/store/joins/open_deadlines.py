@@ -11,7 +11,7 @@ from sardonyx.model import to_microseconds
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.joins import join_advances
-from sardonyx.store.reading.history import previous_document
+from sardonyx.store.scope import TENANT_NOTICES
 
 __all__ = ["open_since_us"]
 
@@ -30,9 +30,12 @@ def open_since_us(
 
     Time has passed up to the last document of the streams (None: all), unless an input or an outage was holding it.
     """
+    last = sa.select(_document.received_at).where(_document.number <= document)
+    last = last.order_by(_document.number.desc()).limit(1)
+    is_shared = _document.stream.not_like(TENANT_NOTICES)
+    conditions = [is_shared] if streams is None else [_document.stream == stream for stream in streams]
     with store.reading() as connection:
-        last = previous_document(connection, streams, document + 1)
-        arrival = connection.scalar(sa.select(_document.received_at).where(_document.number == last))
+        arrival = max(filter(None, (connection.scalar(last.where(each)) for each in conditions)), default=None)
     if arrival is None:
         return None
     recent = [logged.advance for logged in join_advances.recent(store, advance, tenant, _RECENT_ADVANCES)]
