@@ -31,6 +31,9 @@ class Break(NamedTuple):
 _VERSIONS = "If you use an older Python than 3.15"
 
 BREAKS: list[Break] = [
+    Break(
+        "reference/api-connectors.md", "    is_known_by_content: bool = False,\n", "", "`Message.is_known_by_content`"
+    ),
     Break("guides/spark-pipelines.md", "lake, all_files: true, ", "lake, ", "If you set `all_files`"),
     Break("reference/api-spark.md", "    all_files: bool = False,\n", "", "If you set `all_files`"),
     Break(

@@ -222,7 +222,7 @@ def test_no_row_outlives_its_document(store):
         add(store, table, *(dict.fromkeys(keys, number) | {"document_id": str(number)} for number in (1, 2, 3)))
     with store.writing() as connection:
         assert cascade.delete_documents(connection, [1, 3]) == [("@t:a", "a", 3)]
-    assert [values(store, table.c.document) for table in dependents] == [[2]] * 12
+    assert [values(store, table.c.document) for table in dependents] == [[2]] * 13
 
 
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)

@@ -77,7 +77,7 @@ class _Fields(NamedTuple):
 
 
 class KafkaKey(NamedTuple):
-    """The key of a record, as the id that it was up to release 0.7.0, and the time of that record."""
+    """The key of a record, as the id under which a store may hold it, and the time of that record."""
 
     text: str
     sent: datetime

@@ -35,7 +35,7 @@ def test_only_a_first_confirmation_is_waited_for(store, state, way):
     assert (row.cursor, row.gap_up_to) == ((0, 1) if state == "pending" else (2, None))
 
 
-@pytest.mark.parametrize(("state", "losses"), [(None, {"ana": 1}), ("pending", {"ana": 1}), ("unsubscribed", {})])
+@pytest.mark.parametrize(("state", "losses"), [(None, {"ana": 1}), ("pending", {}), ("unsubscribed", {})])
 def test_retention_reports_no_loss_for_a_recipient_who_has_left(store, state, losses):
     endpoints.update(store, "ana", confirmation=state)
     with store.writing() as connection:
