@@ -11,6 +11,8 @@ import pytest
 from sardonyx import Document
 from sardonyx.relational import install, population, update
 from sardonyx.store import Store
+from sardonyx.store.db.database import installation_lags
+from sardonyx.store.db.namespace import Lock
 from tests.relational.waiting import SOON, make, told
 from tests.support.databases import sql
 from tests.support.servers.replication import replicated
@@ -100,6 +102,73 @@ def test_an_update_during_the_inserting_transaction(
         application.execute(INSERT)
     application.commit()
     assert notified(installed) == {"known paths": ["all"], "open": ["all", "new"]}
+
+
+@pytest.mark.parametrize("commits", [False, True])
+def test_an_update_does_not_wait_for_a_locked_document(
+    installed: Store,
+    database: str,
+    application: psycopg.Connection[Any],
+    commits: bool,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    add_in_sql(database, "new", "/a/b")
+    insert(installed, [Document("open", "<a><b/></a>"), Document("free", "<a><b/></a>")])
+    application.execute("DELETE FROM document WHERE document_id = 'open'")
+    application.execute(INSERT)
+    update(installed, patience=5)
+    new = "SELECT document_id FROM notification WHERE subscription_id = 'new'"
+    assert application.execute(new).fetchall() == [("free",)]
+    assert "an open transaction has locked them: 1." in caplog.text
+    if commits:
+        application.commit()
+    else:
+        application.rollback()
+        assert installation_lags(installed)
+        update(installed)
+    assert notified(installed) == {"open": ["all", "new"], "free": ["all", "new"]}
+    assert not installation_lags(installed)
+
+
+def test_a_backlog_is_matched_in_one_pass_that_blocks_no_commit(installed: Store, database: str) -> None:
+    add_in_sql(database, "new", "/a/b")
+    sql(database, *(INSERT.replace("open", name) for name in "123"))
+    lock = installed.namespace.lock(Lock.UNMATCHED)
+    sql(
+        database,
+        "CREATE TABLE pass (is_locked boolean)",
+        "CREATE FUNCTION note_pass() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO pass SELECT EXISTS ("
+        f"SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND (classid::bigint << 32) + objid::bigint = {lock}"
+        "); RETURN NULL; END $$",
+        "CREATE TRIGGER note_pass AFTER INSERT ON notification EXECUTE FUNCTION note_pass()",
+    )
+    update(installed)
+    assert notified(installed) == {name: ["all", "new"] for name in "123"}
+    with psycopg.connect(database) as connection:
+        assert connection.execute("SELECT * FROM pass").fetchall() == [(False,)]
+
+
+@pytest.mark.parametrize("is_in_sql", [False, True])
+def test_a_snapshot_that_lacks_a_change_of_subscriptions_is_refused(
+    installed: Store, database: str, application: psycopg.Connection[Any], is_in_sql: bool
+) -> None:
+    insert(installed, [Document("known paths", "<a><b/></a>")])
+    application.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+    application.execute("SELECT 1")
+    if is_in_sql:
+        add_in_sql(database, "new", "/a/b")
+    else:
+        installed.register_many([("new", "/a/b")])
+    with pytest.raises(psycopg.errors.SerializationFailure):
+        application.execute(INSERT)
+    application.rollback()
+    update(installed)
+    application.execute("SELECT 1")
+    sql(database, "UPDATE store SET counted_up_to = counted_up_to")  # as the service does
+    application.execute(INSERT)
+    sql(database, "SET lock_timeout = '5s'", "DELETE FROM subscription WHERE subscription_id = 'all'")
+    application.commit()
+    assert notified(installed)["open"] == ["all", "new"]
 
 
 def test_a_registration_does_not_hang_behind_an_open_transaction(

@@ -100,11 +100,22 @@ def follow_paths(connection: Connection, patience: float = 3600) -> None:
     )
 
 
-def match_unmatched(connection: Connection) -> None:
-    """Match the documents that have waited for this update. Call it last: their commits wait for its lock."""
-    if connection.execute("SELECT to_regprocedure('sardonyx_match_unmatched()')")[0][0]:
-        connection.execute(f"SELECT pg_advisory_xact_lock({connection.catalog.namespace.lock(Lock.UNMATCHED)})")
-        connection.execute("SELECT sardonyx_match_unmatched()")
+def match_unmatched(connection: Connection, *, has_changes: bool) -> None:
+    """Match the documents that have waited for an update, except those that another transaction has locked.
+
+    A transaction that `has_changes` of the tables of matching calls it last: commits of documents wait for its lock.
+    """
+    if not connection.execute("SELECT to_regprocedure('sardonyx_match_unmatched()')")[0][0]:
+        return
+    connection.execute("SELECT sardonyx_match_unmatched()")  # the backlog needs no lock
+    if not has_changes:
+        return
+    connection.execute(f"SELECT pg_advisory_xact_lock({connection.catalog.namespace.lock(Lock.UNMATCHED)})")
+    if skipped := connection.execute("SELECT sardonyx_match_unmatched()")[0][0]:
+        _log.warning(
+            "documents that still wait for changed subscriptions, because an open transaction has locked them: %d. "
+            "If it keeps them, the service or the next call of sardonyx.relational.update matches them", skipped,
+        )  # fmt: skip
 
 
 def _names(path: str) -> str:

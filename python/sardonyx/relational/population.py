@@ -152,7 +152,7 @@ class MatchingTables:
                 self._remove_unused()
             if self._is_embedded:
                 embedded.follow_paths(self._connection, patience)
-                embedded.match_unmatched(self._connection)
+                embedded.match_unmatched(self._connection, has_changes=True)
             return changes.version, done
 
     def _write_state(self, version: int, paths: int, removed: int) -> None:
@@ -249,7 +249,12 @@ def update(store: Store, on_progress: Callable[[int], None] | None = None, *, pa
     """
     connection = connected(store)
     try:
-        return MatchingTables(store, connection).update(on_progress, patience)
+        tables = MatchingTables(store, connection)
+        before = connection.state()[0]
+        version = tables.update(on_progress, patience)
+        if version == before and connection.dialect == "postgres":  # an earlier update may have left locked documents
+            embedded.match_unmatched(connection, has_changes=False)
+        return version
     finally:
         connection.close()
 

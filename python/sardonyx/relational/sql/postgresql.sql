@@ -66,6 +66,10 @@ CREATE TABLE IF NOT EXISTS sardonyx_unmatched (
     last_subscription bigint NOT NULL
 );
 
+-- One row that only a change of subscriptions updates. The service also updates the row of `store` for other reasons.
+CREATE TABLE IF NOT EXISTS sardonyx_last_change (version bigint PRIMARY KEY);
+INSERT INTO sardonyx_last_change SELECT version FROM store WHERE NOT EXISTS (SELECT FROM sardonyx_last_change);
+
 -- The transaction that made a notification is part of a listener's position.
 -- ALTER TABLE would wait for all readers even if the column is there.
 DO $$ BEGIN
@@ -542,6 +546,13 @@ BEGIN
 END
 $$;
 
+CREATE OR REPLACE FUNCTION sardonyx_note_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    UPDATE sardonyx_last_change SET version = NEW.version;
+    RETURN NULL;
+END
+$$;
+
 -- It runs with the rights of whoever installed it, so that others need only those to insert documents.
 CREATE OR REPLACE FUNCTION publish_document() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET plan_cache_mode = force_generic_plan SET jit = off
@@ -581,6 +592,14 @@ BEGIN
                 json_array_elements_text(t.subscription_ids::json) WITH ORDINALITY AS i (id, place)
             ORDER BY i.place;
         END LOOP;
+    ELSE
+        BEGIN
+            -- It fails, to be tried again, if this transaction cannot see a change of subscriptions that has committed.
+            PERFORM FROM sardonyx_last_change FOR SHARE SKIP LOCKED;
+            RAISE SQLSTATE 'SX000';  -- It releases the lock, which would block such changes.
+        EXCEPTION WHEN SQLSTATE 'SX000' THEN
+            NULL;
+        END;
     END IF;
     SELECT s.version, CASE WHEN (SELECT max(k.version) FROM subscription AS k) > m.version THEN m.version END,
         (SELECT max(k.number) FROM subscription AS k)
@@ -662,23 +681,50 @@ END
 $$;
 
 -- Makes the notifications of the documents in `sardonyx_unmatched` whose subscriptions have reached the tables of matching.
--- `sardonyx.relational.update` calls it last, with the lock that `sardonyx_unmatched_committed` takes.
-CREATE OR REPLACE FUNCTION sardonyx_match_unmatched() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET jit = off AS $$
+-- `sardonyx.relational.update` calls it last, with the lock that `sardonyx_unmatched_committed` takes. So it must not wait
+-- for a document that another transaction has locked. Such documents stay for the next call, and it returns their count.
+CREATE OR REPLACE FUNCTION sardonyx_match_unmatched() RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET jit = off AS $$
 DECLARE
+    places tid[];
     waiting record;
-    part bigint[];
+    skipped bigint[] := '{}';
     told bigint;
     notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
 BEGIN
+    -- With nothing to do, it works in a read-only transaction, too.
+    IF NOT EXISTS (SELECT FROM sardonyx_unmatched WHERE store_version <= (SELECT version FROM matching_state)) THEN
+        RETURN 0;
+    END IF;
+    places := ARRAY(
+        SELECT ctid FROM sardonyx_unmatched WHERE store_version <= (SELECT version FROM matching_state)
+        FOR UPDATE SKIP LOCKED
+    );
     FOR waiting IN
-        SELECT u.ctid AS place, u.* FROM sardonyx_unmatched AS u
-        WHERE u.store_version <= (SELECT version FROM matching_state) ORDER BY u.documents[1] FOR UPDATE SKIP LOCKED
+        -- Documents that wait for the same subscriptions are matched together, in parts as in `publish_document`.
+        SELECT array_agg(i.number ORDER BY i.number) AS documents, i.applied_version, i.store_version,
+            i.last_subscription, i.is_free
+        FROM (
+            SELECT d.number, u.applied_version, u.store_version, u.last_subscription, f.number IS NOT NULL AS is_free,
+                sum(d.bytes + 4000) OVER (ORDER BY d.number) / 4000000 AS part
+            FROM sardonyx_unmatched AS u CROSS JOIN LATERAL unnest(u.documents) AS n (number)
+            CROSS JOIN LATERAL (
+                SELECT k.number, octet_length(k.payload) AS bytes FROM document AS k WHERE k.number = n.number OFFSET 0
+            ) AS d
+            LEFT JOIN LATERAL (
+                SELECT k.number FROM document AS k WHERE k.number = d.number OFFSET 0 FOR KEY SHARE SKIP LOCKED
+            ) AS f ON true
+            WHERE u.ctid = ANY (places)
+        ) AS i
+        GROUP BY i.applied_version, i.store_version, i.last_subscription, i.is_free, i.part ORDER BY min(i.number)
     LOOP
-        part := ARRAY(SELECT number FROM document WHERE number = ANY (waiting.documents) FOR KEY SHARE);
+        IF NOT waiting.is_free THEN
+            skipped := skipped || waiting.documents;
+            CONTINUE;
+        END IF;
         WITH found AS MATERIALIZED (
             SELECT m.document, d.document_id, d.stream, s.subscription_id, s.endpoint, m.kind, m.message
             FROM (VALUES (false), (true)) AS v (is_delayed)
-            CROSS JOIN LATERAL matching_subscriptions(part, v.is_delayed, false) AS m
+            CROSS JOIN LATERAL matching_subscriptions(waiting.documents, v.is_delayed, false) AS m
             CROSS JOIN LATERAL (SELECT * FROM subscription AS k WHERE k.number = m.number OFFSET 0) AS s
             CROSS JOIN LATERAL (
                 SELECT k.document_id, k.stream FROM document AS k WHERE k.number = m.document OFFSET 0
@@ -709,8 +755,17 @@ BEGIN
         )
         SELECT count(pg_notify(:channel, n.document::text)::text) INTO told
         FROM (SELECT DISTINCT document FROM notified) AS n WHERE notifies;
-        DELETE FROM sardonyx_unmatched WHERE ctid = waiting.place;
     END LOOP;
+    -- An INSERT would call this function again at the commit.
+    WITH kept AS (
+        SELECT u.ctid AS place, array_agg(n.number) AS documents
+        FROM sardonyx_unmatched AS u CROSS JOIN LATERAL unnest(u.documents) AS n (number)
+        WHERE u.ctid = ANY (places) AND n.number IN (SELECT unnest(skipped)) GROUP BY u.ctid
+    ), shortened AS (
+        UPDATE sardonyx_unmatched AS u SET documents = k.documents FROM kept AS k WHERE u.ctid = k.place
+    )
+    DELETE FROM sardonyx_unmatched WHERE ctid = ANY (ARRAY(SELECT unnest(places) EXCEPT SELECT place FROM kept));
+    RETURN cardinality(skipped);
 END
 $$;
 
@@ -830,18 +885,25 @@ BEGIN
     FOREACH own IN ARRAY ARRAY[
         'tag_path_numbers(text[])', 'document_nodes(bytea, text)', 'find_matches(bigint[], boolean, boolean)',
         'matching_subscriptions(bigint[], boolean, boolean)', 'notifications_of(bigint)', 'publish_document()',
-        'match_waiting()', 'sardonyx_match_unmatched()', 'sardonyx_unmatched_committed()'
+        'match_waiting()', 'sardonyx_match_unmatched()', 'sardonyx_unmatched_committed()', 'sardonyx_note_change()'
     ] LOOP
         EXECUTE format('ALTER FUNCTION %s SET search_path = %I, pg_temp', own, current_schema());
     END LOOP;
 END $$;
 -- Otherwise anybody could attach it to a table of his own, and make notifications.
-REVOKE EXECUTE ON FUNCTION publish_document(), sardonyx_unmatched_committed() FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION publish_document(), sardonyx_unmatched_committed(), sardonyx_note_change() FROM PUBLIC;
 
 CREATE OR REPLACE TRIGGER publish_document AFTER INSERT ON document REFERENCING NEW TABLE AS inserted
 FOR EACH STATEMENT EXECUTE FUNCTION publish_document();
 CREATE OR REPLACE TRIGGER sardonyx_payload_updated AFTER UPDATE OF payload ON document
 FOR EACH ROW WHEN (OLD.payload <> NEW.payload) EXECUTE FUNCTION publish_document();
+-- Creating it waits for open changes of subscriptions, which may wait for this installation. So it is created only once.
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'store'::regclass AND tgname = 'sardonyx_note_change') THEN
+        CREATE TRIGGER sardonyx_note_change AFTER UPDATE OF version ON store
+        FOR EACH ROW EXECUTE FUNCTION sardonyx_note_change();
+    END IF;
+END $$;
 DROP TRIGGER IF EXISTS sardonyx_unmatched_committed ON sardonyx_unmatched;
 CREATE CONSTRAINT TRIGGER sardonyx_unmatched_committed AFTER INSERT ON sardonyx_unmatched DEFERRABLE INITIALLY DEFERRED
 FOR EACH ROW EXECUTE FUNCTION sardonyx_unmatched_committed();

@@ -35,6 +35,7 @@ INSTALLATION = Component(
         "path_match": ["tag_path", "path", "use"],
         "verification": ["number", "xpath"],
         "sardonyx_unmatched": ["documents", "applied_version", "store_version", "last_subscription"],
+        "sardonyx_last_change": ["version"],
     },
     relations=[
         "delayed_subscription",
@@ -44,7 +45,14 @@ INSTALLATION = Component(
         "tag_path_last_name",
         "tag_path_text",
     ],
-    implicit=["path_match_pkey", "path_pattern_pkey", "tag_path_pkey", "tag_path_tag_path_seq", "verification_pkey"],
+    implicit=[
+        "path_match_pkey",
+        "path_pattern_pkey",
+        "sardonyx_last_change_pkey",
+        "tag_path_pkey",
+        "tag_path_tag_path_seq",
+        "verification_pkey",
+    ],
     functions=[
         "document_content",
         "document_nodes",
@@ -55,6 +63,7 @@ INSTALLATION = Component(
         "number_key",
         "publish_document",
         "sardonyx_match_unmatched",
+        "sardonyx_note_change",
         "sardonyx_unmatched_committed",
         "sardonyx_verifiable",
         "tag_path_numbers",

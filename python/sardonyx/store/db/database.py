@@ -253,12 +253,17 @@ def _may(connection: sa.Connection, table: sa.Table, *privileges: str) -> bool:
 
 
 def installation_lags(database: Database) -> bool:
-    """Whether PostgreSQL matches what others insert, and does so with earlier subscriptions."""
+    """Whether PostgreSQL matches what others insert, and `sardonyx.relational.update` has work to do."""
     if database.engine.dialect.name != "postgresql":
         return False
     with database.reading() as connection:
         lag = "SELECT version FROM store EXCEPT SELECT version FROM matching_state"
-        return _is_installed(database, connection) and bool(executor(connection)(lag))
+        if not _is_installed(database, connection):
+            return False
+        execute = executor(connection)
+        if execute("SELECT 1 WHERE has_table_privilege(to_regclass('sardonyx_unmatched'), 'SELECT')"):
+            lag += " UNION ALL (SELECT 1 FROM sardonyx_unmatched LIMIT 1)"
+        return bool(execute(lag))
 
 
 def undecidable_in_database(database: Database, subscription_id: GivenId | None = None) -> list[DeadLetter]:
