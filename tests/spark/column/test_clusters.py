@@ -107,6 +107,33 @@ for call in calls:
 """
 
 
+READERS = """
+import os, pytest
+from sardonyx.errors import SettingsError
+from sardonyx.spark import local_session, match_each_batch
+
+spark, here = local_session(), os.getcwd()
+as_records = "binary('<a/>') AS value", "'t' AS topic", "0 AS partition", "value AS offset", "timestamp"
+
+
+def attach(reader):
+    records = reader.load(f"{here}/in").selectExpr(*as_records)
+    return match_each_batch(f"{here}/s.txt", f"{here}/state", lambda *_: None).attach(records)
+
+
+def files(**options):
+    return spark.readStream.format("json").schema("value long, timestamp timestamp").options(**options)
+
+
+with pytest.raises(SettingsError, match="option maxFileAge"):
+    attach(files())
+like_kafka = {"maxFileAge": "7d", "kafka.bootstrap.servers": "unused"}
+with pytest.raises(SettingsError, match="kafka.isolation.level=.* includeHeaders="):
+    attach(files(**like_kafka))
+stated = files(**like_kafka, includeHeaders=False).option("kafka.isolation.level", "read_committed")
+attach(stated).trigger(availableNow=True).start().awaitTermination()
+"""
+
 RESULTS = """
 import os, pytest
 from sardonyx.errors import SettingsError
@@ -266,6 +293,15 @@ def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
 def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
     done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, script(tmp_path, CLASSIC_ONLY))
     assert done.returncode == 0, done.stderr[-3000:]
+
+
+@pytest.mark.spark
+def test_a_reader_on_connect_must_state_its_options(tmp_path, server):
+    drop(tmp_path / "in", "a.json", '{"value": 1, "timestamp": "2026-05-04T09:00:00Z"}')
+    drop(tmp_path, "s.txt", "/a\n")
+    done = python(tmp_path, client_variables("pyspark-client") | {"SPARK_REMOTE": server}, script(tmp_path, READERS))
+    assert done.returncode == 0, done.stderr[-3000:]
+    assert (tmp_path / "state" / "commits" / "0").exists()
 
 
 @pytest.mark.spark

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 import re
@@ -116,6 +117,28 @@ def test_a_replaced_file_is_one_dead_letter(spark, tmp_path, caplog, is_remote):
     assert notified(spark, tmp_path) == ["_deep/é 100%.xml", "kept.xml"]
     assert refused(spark, tmp_path) == ["_deep/é 100%.xml"]
     assert "changed" not in told(caplog)
+
+
+@pytest.mark.parametrize("columns", [{}, {"payload": "if(length(content) > 0, string(content), raise_error('empty'))"}])
+def test_a_source_of_one_file_refuses_its_replacement(spark, tmp_path, caplog, columns):
+    settings = pipeline(tmp_path, {"path": f"{tmp_path}/dump.xml", **columns})
+    for days_ago in (3, 2):
+        dated(tmp_path, "dump.xml", days_ago)
+        run_pipeline(settings, spark=spark)
+    assert (notified(spark, tmp_path), refused(spark, tmp_path), told(caplog)) == (["dump.xml"], ["dump.xml"], {})
+
+
+def test_a_replaced_file_in_the_sink_of_another_stream_is_named(spark, tmp_path, caplog):
+    dated(inbox := tmp_path / "in", "part-0.xml", 3)
+    status = (file := inbox / "part-0.xml").stat()
+    entry = {"path": file.as_uri(), "size": status.st_size, "modificationTime": status.st_mtime_ns // 10**6}
+    entry |= {"isDir": False, "blockReplication": 1, "blockSize": 0, "action": "add"}
+    drop(inbox / "_spark_metadata", "0", f"v1\n{json.dumps(entry)}")
+    run_pipeline(settings := pipeline(tmp_path, str(inbox)), spark=spark)
+    assert (notified(spark, tmp_path), told(caplog)) == (["part-0.xml"], {})
+    dated(inbox, "part-0.xml", 2)
+    run_pipeline(settings, spark=spark)
+    assert told(caplog) == {"changed": ["part-0.xml"]}
 
 
 def test_a_file_that_was_put_aside_is_not_read_again(spark, tmp_path):

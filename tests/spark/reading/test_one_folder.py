@@ -116,6 +116,8 @@ def test_a_pipeline_reads_neither_its_own_files_nor_a_table_with_a_log(spark, in
         run_pipeline(PipelineSettings(source=source, subscriptions=f"{tmp_path}/s.txt", **places), spark=spark)
     assert documents(read_results(spark, inbox / "_out").collect()) == DOCUMENTS
     (inbox / "table" / "_delta_log").mkdir(parents=True)
+    drop(inbox / "table" / "day=1", "part-0.snappy.parquet", "")
+    assert documents(read(f"{inbox}/**/_late.xml", FIELDS, options={"pathGlobFilter": "*"}).collect()) == ["_late.xml"]
     with pytest.raises(Exception, match="table is a table whose files may hold deleted rows"):
         run(spark, tmp_path, source)
     (inbox / "may" / "_spark_metadata").mkdir()
@@ -162,12 +164,14 @@ def test_a_pattern_applies_at_every_depth_and_repeats_no_file(spark, inbox, tmp_
     assert documents(read(source["path"], FIELDS).collect()) == expected
 
 
-@pytest.mark.parametrize(("pattern", "is_remote"), [("*", False), ("*/*.xml", True)])
-def test_a_checkpoint_of_sparks_own_listing_repeats_no_file(spark, tmp_path, pattern, is_remote):
+@pytest.mark.parametrize(
+    ("pattern", "is_remote", "payload"), [("*", False, "string(content)"), ("*/*.xml", True, "content")]
+)
+def test_a_checkpoint_of_sparks_own_listing_repeats_no_file(spark, tmp_path, pattern, is_remote, payload):
     """That listing enters a folder with `_` if the pattern matches it."""
     (tmp_path / "s.txt").write_text("/order\n")
     root, options = mount(tmp_path) if is_remote else (tmp_path, {})
-    source, state = {"path": f"{root}/in/{pattern}", "options": options}, f"{tmp_path}/state"
+    source, state = {"path": f"{root}/in/{pattern}", "options": options, "payload": payload}, f"{tmp_path}/state"
     for folder in ("_old", "may"):
         drop(tmp_path / "in" / folder, "a %41.xml", "<order/>")
     chosen = listing_options(spark, f"{root}/in", options, roots={})

@@ -47,6 +47,9 @@ public class AllFiles extends FileSystem {
 
     /** Not part of initialize, because Spark creates a view for each file of a batch. */
     private void readPatterns() throws IOException {
+        if (!patterns.isEmpty()) {
+            return;
+        }
         for (String root : getConf().get("sardonyx.roots").split("\n")) {
             roots.add(new Path(root).toUri().getPath());
         }
@@ -78,32 +81,59 @@ public class AllFiles extends FileSystem {
             return new FileStatus[] {getFileStatus(path)};
         }
         ArrayList listed = new ArrayList();
-        for (FileStatus found : files.listStatus(real(path))) {
+        FileStatus[] entries = files.listStatus(real(path));
+        for (FileStatus found : entries) {
             if (found.getPath().depth() == makeQualified(path).depth()) { // a logged file counts, whatever the pattern
-                return new FileStatus[] {child(path.getParent(), found)};
-            }
-            if (patterns.isEmpty()) {
-                readPatterns();
-            }
-            FileStatus shown = child(path, found);
-            String text = found.getPath().toUri().getPath();
-            for (Object steps : patterns) {
-                if (!omitted.contains(text) && selects((GlobPattern[]) steps, 0, text.split("/"), 0, !found.isFile())) {
-                    listed.add(found.isSymlink() ? getFileStatus(shown.getPath()) : shown); // such as a mount of viewfs
-                    break;
-                }
+                listed.add(child(path.getParent(), found));
+            } else if (found.getPath().getName().matches("_delta_log|[.]hoodie") && selectsParquet(entries)) {
+                throw new IOException(real(path) + " is a table whose files may hold deleted rows; load it by its format");
+            } else if (isSelected(found)) {
+                FileStatus shown = child(path, found);
+                listed.add(found.isSymlink() ? getFileStatus(shown.getPath()) : shown); // such as a mount of viewfs
             }
         }
-        if (roots.contains(makeQualified(path).toUri().getPath())) {
-            applyAnnouncement(makeQualified(path).toUri(), listed);
-        }
+        applyAnnouncement(makeQualified(path).toUri(), listed);
         return (FileStatus[]) listed.toArray(new FileStatus[0]);
+    }
+
+    private boolean isSelected(FileStatus status) throws IOException {
+        readPatterns();
+        String text = status.getPath().toUri().getPath();
+        for (Object steps : patterns) {
+            if (!omitted.contains(text) && selects((GlobPattern[]) steps, 0, text.split("/"), 0, !status.isFile())) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    /** Whether the source selects a Parquet file among or below some entries. */
+    private boolean selectsParquet(FileStatus[] entries) throws IOException {
+        for (FileStatus entry : entries) {
+            String name = entry.getPath().getName();
+            if (name.startsWith(".") || isBookkeeping(entry) || !isSelected(entry)) {
+                continue;
+            }
+            try {
+                if (entry.isDirectory() ? selectsParquet(files.listStatus(entry.getPath()))
+                        : name.endsWith(".parquet") && wanted.matches(name)) {
+                    return true;
+                }
+            } catch (java.io.FileNotFoundException removed) {
+                continue;
+            }
+        }
+        return false;
     }
 
     /** Changes a root's listing as `announce_to_stream` asks. Spark lists a root in the query's thread. */
     private void applyAnnouncement(URI root, ArrayList listed) throws IOException {
         Matcher query = STREAM_THREAD.matcher(Thread.currentThread().getName());
         if (!query.find()) {
+            return;
+        }
+        readPatterns();
+        if (!roots.contains(root.getPath())) {
             return;
         }
         String key = query.group(1) + " " + getConf().get("sardonyx.patterns") + " " + getConf().get("sardonyx.glob", "*");
@@ -170,9 +200,6 @@ public class AllFiles extends FileSystem {
     /** The glob filter that Spark gets accepts every name with a mark, so only the wanted files get one. */
     private FileStatus child(Path folder, FileStatus status) throws IOException {
         String name = status.getPath().getName();
-        if (name.matches("_delta_log|[.]hoodie") && wanted.matches("part-0.parquet")) {
-            throw new IOException(real(folder) + " is a table whose files may hold deleted rows; load it by its format");
-        }
         boolean isWanted = (status.isDirectory() || wanted.matches(name)) && !isBookkeeping(status);
         boolean isListed = name.contains("=") || status.isDirectory() && name.matches("_(common_)?metadata");
         if (name.startsWith("_") && !isListed && isWanted && !isOfStream(status)) {
@@ -192,6 +219,19 @@ public class AllFiles extends FileSystem {
         return new Path(path.toString().replace(mark, ""));
     }
 
+    /** A replacement is empty. Spark opens it if the pipeline computes payloads from the column `content`. */
+    public FSDataInputStream open(Path path, int buffer) throws IOException {
+        if (!isReplacement(path)) {
+            return files.open(real(path), buffer);
+        }
+        return new FSDataInputStream(new FSInputStream() {
+            public int read() { return -1; }
+            public void seek(long position) { }
+            public long getPos() { return 0L; }
+            public boolean seekToNewSource(long position) { return false; }
+        });
+    }
+
     /** The option cleanSource must leave a replaced file alone, since its content has not been read. */
     public boolean rename(Path from, Path to) throws IOException {
         return isReplacement(from) || files.rename(real(from), real(to));
@@ -205,7 +245,6 @@ public class AllFiles extends FileSystem {
     public Path makeQualified(Path path) { return files.makeQualified(path); }
     public Path getWorkingDirectory() { return files.getWorkingDirectory(); }
     public void setWorkingDirectory(Path path) { throw new UnsupportedOperationException(); }
-    public FSDataInputStream open(Path path, int buffer) throws IOException { return files.open(real(path), buffer); }
     public boolean mkdirs(Path path, FsPermission mode) throws IOException { return files.mkdirs(real(path), mode); }
     public FSDataOutputStream append(Path path, int buffer, Progressable progress) { throw new UnsupportedOperationException(); }
 

@@ -10,6 +10,7 @@ from sardonyx.spark.jvm.access import items, java_class, private
 
 __all__ = [
     "FileReading",
+    "connect_stream_readings",
     "file_readings",
     "in_session",
     "is_random",
@@ -92,6 +93,27 @@ def stream_options_in(plan: Any) -> list[dict[str, str]]:
             found.append(dict(leaf.extraOptions().asCaseSensitiveMap()))
         elif leaf.nodeName() == "StreamingRelation":
             found.append(options_of(leaf.dataSource()))
+    return found
+
+
+@private("finding the sources of a stream on Spark Connect")
+def connect_stream_readings(stream: Any) -> list[FileReading]:
+    """All streaming sources in the plan of a client of Spark Connect, except those behind a view or table."""
+    found = []
+    pending = [stream._plan.to_proto(stream.sparkSession.client)]
+    while pending:
+        message = pending.pop()
+        if (
+            message.DESCRIPTOR.full_name == "spark.connect.Read"
+            and message.is_streaming
+            and message.HasField("data_source")
+        ):
+            source = message.data_source
+            path = next(iter(source.paths), None) or source.options.get("path")
+            found.append(FileReading(source.format or "parquet", dict(source.options), path, [], True))
+        for field, value in message.ListFields():
+            if field.message_type is not None and not field.message_type.GetOptions().map_entry:
+                pending.extend([value] if hasattr(value, "ListFields") else value)
     return found
 
 

@@ -26,7 +26,7 @@ from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.jvm.hadoop import AUTHORITY, HadoopPath, without_authority
 from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.portability import from_arrow
-from sardonyx.spark.schemas import FILE_PATH
+from sardonyx.spark.schemas import FILE_PATH, REASON
 from sardonyx.spark.settings import PipelineSettings, SourceSettings
 from sardonyx.spark.settings.tuning import source_session
 from sardonyx.spark.sources.access import direct_storage
@@ -36,8 +36,8 @@ from sardonyx.spark.sources.frames import run_lookups
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
 from sardonyx.spark.sources.kafka_frames import PARTITION_COLUMNS, STATED, headers_of, read_task, transport_time
 from sardonyx.spark.sources.messages import headers_named
-from sardonyx.spark.sources.options import is_on, pipeline_files, without_marks
-from sardonyx.spark.sources.reader import SplitReader
+from sardonyx.spark.sources.options import is_on, pipeline_files, source_files, without_marks
+from sardonyx.spark.sources.reader import REPLACED, SplitReader
 from sardonyx.spark.sources.records import document_rows, payload_rows
 from sardonyx.spark.sources.skipped.checks import OpenedFiles
 from sardonyx.spark.sources.storage import LocalStorage, Storage
@@ -238,6 +238,8 @@ def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles,
     elif is_files and source.is_read_by_tasks:
         documents = _listed_documents(_listing(found, columns, place), files)
     else:
+        if IS_REPLACED in found.columns:
+            columns = _sparing_replaced(columns, source, place)
         documents = _select(found, **columns)
         if is_split:
             check_payload(documents)
@@ -245,6 +247,10 @@ def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles,
                 "document_id", sf.concat("document_id", "suffix")
             )
             documents = parts.select(*columns, "error", *["suffix"] * ("headers" in columns)).drop("content_type")
+        if IS_REPLACED in columns:
+            reason = sf.struct(*map(sf.lit, ("source", REPLACED, None, None))).cast(REASON)
+            error = sf.when(sf.col(IS_REPLACED), reason).otherwise(sf.col("error") if is_split else None)
+            documents = documents.withColumn("error", error).drop(IS_REPLACED)
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
     # Joins read whole numbers themselves, to tell dates, seconds and milliseconds apart, and apply their `time_zone`.
@@ -256,6 +262,19 @@ def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles,
     if _STATED_TIME in columns:
         documents = documents.withColumn("timestamp", sf.coalesce(_STATED_TIME, "timestamp")).drop(_STATED_TIME)
     return documents
+
+
+def _sparing_replaced(columns: dict[str, Column], source: SourceSettings, place: SourceFiles) -> dict[str, Column]:
+    """The columns with `IS_REPLACED`. The user's expressions skip the row of a replaced file, which is empty."""
+    is_read = ~sf.col(IS_REPLACED)
+    name = sf.col("path") if place.root is None else _below("path", place.root)
+    return columns | {
+        "document_id": sf.when(is_read, columns["document_id"]).otherwise(name),
+        "payload": sf.when(is_read, columns["payload"]),
+        "stream": sf.when(is_read, columns["stream"]).otherwise(sf.lit(source.stream)),
+        "timestamp": sf.when(is_read | sf.lit(source.is_of_transport("timestamp")), columns["timestamp"]),
+        IS_REPLACED: sf.col(IS_REPLACED),
+    }
 
 
 def _with_headers(

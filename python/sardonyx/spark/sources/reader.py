@@ -26,14 +26,14 @@ from sardonyx.inputs.streams import unreadable
 from sardonyx.spark.sources.storage import REQUEST_BYTES, LocalStorage, Storage, Version, without_scheme
 from sardonyx.system.growing import wait_for_writer
 
-__all__ = ["OnOpen", "Split", "SplitReader"]
+__all__ = ["REPLACED", "OnOpen", "Split", "SplitReader"]
 
 type OnOpen = Callable[[str, tuple[int, int] | None], None]
 """Gets the path of each file, and after waiting for its writer, its `st_mtime` in milliseconds and `st_ctime_ns`."""
 
 _SMALL_FILE_BYTES = 256 * 1024
 _RUN_BYTES = 4 * 1024 * 1024
-_REPLACED = (
+REPLACED = (
     "the file has changed since the stream took it, and a stream reads each name once: give the new content a new name"
 )
 _LOG = logging.getLogger("sardonyx")
@@ -123,7 +123,7 @@ class SplitReader:
 
     def _read(self, split: Split) -> Iterator[Item | Records | Run]:
         if split.is_replaced:
-            yield Item("", None, unreadable(_REPLACED))
+            yield Item("", None, unreadable(REPLACED))
         elif split.content is not None:
             yield from self._parts(split, split.content)
         elif not isinstance(file := self._open(split), str):

@@ -16,6 +16,7 @@ from pyspark.sql import functions as sf
 from sardonyx.fields import Fields
 from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.job_descriptions import described
+from sardonyx.spark.portability import is_connect
 from sardonyx.spark.sources.kafka_frames import STATED
 from sardonyx.spark.sources.skipped.own_readers import OwnReaders
 from sardonyx.spark.sources.skipped.reader_options import check_readers
@@ -108,7 +109,7 @@ class MatchColumn:
         return self._made[2]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class CallbackHandler(BatchHandler):
     """Hands batches to the functions that the user has given to `match_each_batch`."""
 
@@ -118,10 +119,14 @@ class CallbackHandler(BatchHandler):
     write_joined: Write | None
     on_batch: Callable[[BatchReport], None] | None
     reads_headers: bool
+    has_seen_options: bool = False
+    """On Spark Connect only `attach` sees the options of the readers."""
 
     def check_source(self, documents: DataFrame) -> None:
         """Refuse a reader of the user's that would skip or misread documents."""
-        check_readers(documents, reads_headers=self.reads_headers)
+        is_hidden = is_connect(documents.sparkSession) and not documents.isStreaming
+        reads_headers = self.reads_headers and not (self.has_seen_options and is_hidden)
+        self.has_seen_options |= check_readers(documents, reads_headers=reads_headers)
 
     def prepare(self, spark: SparkSession, *, has_ticks: bool) -> None:
         """Log the files that the user's readers skip."""

@@ -125,7 +125,8 @@ class SkippedFiles:
     ) -> None:
         """Create it before the stream of `checkpoint` starts. It does nothing for sources other than files.
 
-        `opened` is for a stream whose files Sardonyx's tasks read. Its changed files become dead letters, not warnings.
+        `opened` is for a stream whose files Sardonyx's tasks read. If `AllFiles.java` lists the files of a stream, its
+        changed files become dead letters, not warnings.
         """
         self._spark, self._checkpoint, self._opened = spark, checkpoint, opened
         self._files = files
@@ -141,6 +142,7 @@ class SkippedFiles:
         self._suspected: set[tuple[str, Listed]] = set()
         self._told: set[tuple[str, str]] = set()
         self._has_looked = False
+        self._lists_replacements = True
         self._duration_s, self._due = 0.0, time.monotonic()
 
     def check_if_due(self) -> None:
@@ -175,10 +177,11 @@ class SkippedFiles:
 
     def _refuse_changed(self, skipped: set[tuple[str, Listed]]) -> set[tuple[str, Listed]]:
         """Let the stream list the changed files again, to make their dead letters. Returns their entries."""
-        if self._checkpoint is None or self._opened is None or not (query_id := self._checkpoint.logs.query_id()):
+        patterns = self._files.option("sardonyx.patterns")
+        if self._checkpoint is None or patterns is None or not (query_id := self._checkpoint.logs.query_id()):
             return set()
-        changed = {file for reason, file in skipped if reason == "changed"}
-        key = f"{query_id} {self._files.option('sardonyx.patterns')} {self._files.option('sardonyx.glob') or '*'}"
+        changed = {file for reason, file in skipped if reason == "changed" and self._lists_replacements}
+        key = f"{query_id} {patterns} {self._files.option('sardonyx.glob') or '*'}"
         announce_to_stream(self._spark, key, map(_replacement_path, changed), self._unmarked, self.refusal)
         return {("changed", file) for file in changed}
 
@@ -200,6 +203,9 @@ class SkippedFiles:
             _LOG.warning("the source %s is a glob pattern that matches no file yet", without_authority(pattern))
         is_first = not self._has_looked
         self._has_looked = True
+        # Spark takes the files of a sink from its log, and without recursion only one name for a single file.
+        is_single_file = [entry.path for entry in entries] == [without_authority(self._files.root or "")]
+        self._lists_replacements = not _is_sink(entries) and (self._is_recursive() or not is_single_file)
         unlisted, files = self._classify(entries)
         yield from unlisted
         if self._checkpoint is not None:
@@ -256,11 +262,14 @@ class SkippedFiles:
         glob = self._files.option("sardonyx.glob") or self._files.option("pathGlobFilter") or "*"
         return name_matches(re.sub(r"\\(.)", r"[\1]", glob), posixpath.basename(path))
 
+    def _is_recursive(self) -> bool:
+        return (self._files.option("recursiveFileLookup") or "").lower() == "true"
+
     def _placement(self, entries: list[Listed]) -> Callable[[Listed], str | None]:
         """The reason, if any, why Spark does not look for a file where it lies."""
-        if any(not entry.depth and entry.path.endswith("/_spark_metadata") for entry in entries):
+        if _is_sink(entries):
             return lambda file: None if posixpath.basename(file.path).startswith("part-") else "unlogged"
-        if (self._files.option("recursiveFileLookup") or "").lower() == "true":
+        if self._is_recursive():
             return lambda _: None
 
         def is_in_partition(file: Listed) -> bool:
@@ -310,6 +319,11 @@ class SkippedFiles:
         if (age := self._files.option("maxFileAge") or "7d") != ANY_FILE_AGE["maxFileAge"]:
             oldest_ms = newest_ms - duration_ms(self._spark, age)
             yield from (("old", file) for file in files.values() if file.modified_ms < oldest_ms)
+
+
+def _is_sink(entries: list[Listed]) -> bool:
+    """Whether the source is the sink of another stream."""
+    return any(not entry.depth and entry.path.endswith("/_spark_metadata") for entry in entries)
 
 
 def _replacement_path(file: Listed) -> str:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Mapping, Sequence
 
 from pyspark.sql import DataFrame
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.jvm.plans import FileReading, file_readings, stream_options
+from sardonyx.spark.jvm.plans import FileReading, connect_stream_readings, file_readings, stream_options
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
@@ -19,17 +20,22 @@ _NO_HEADERS = (
     "the DataFrame lacks the column headers, so the ids, streams, times and charsets in the headers of Kafka's records "
     'would be ignored. Give the reader the option includeHeaders="true" and keep that column'
 )
+_LOG = logging.getLogger("sardonyx")
 
 
-def check_readers(frame: DataFrame, *, reads_headers: bool) -> None:
-    """Raise `SettingsError` if a reader lacks an option. `frame` is a stream, or a batch inside `foreachBatch`."""
+def check_readers(frame: DataFrame, *, reads_headers: bool) -> bool:
+    """Raise `SettingsError` if a reader lacks an option. `frame` is a stream, or a batch inside `foreachBatch`.
+
+    Returns whether the session has shown the options.
+    """
     if (sources := _sources(frame)) is None:
-        if reads_headers and "headers" not in frame.columns:
-            raise SettingsError(_NO_HEADERS)
-        return
+        if reads_headers and "headers" not in frame.columns:  # the reader may have stated "false"
+            _LOG.warning(_NO_HEADERS)
+        return False
     options, readings = sources
     check_file_readers(readings)
     check_kafka_readers(options, lacks_headers=reads_headers and "headers" not in frame.columns)
+    return True
 
 
 def check_file_readers(readings: Iterable[FileReading]) -> None:
@@ -63,9 +69,10 @@ def check_kafka_readers(sources: Iterable[Mapping[str, str]], *, lacks_headers: 
 
 def _sources(frame: DataFrame) -> tuple[Sequence[Mapping[str, str]], Sequence[FileReading]] | None:
     """The options of all streaming sources, and the streams of files; None if the session hides its plans."""
-    if is_connect(frame.sparkSession):
-        return None
     try:
+        if is_connect(frame.sparkSession):
+            readings = connect_stream_readings(frame) if frame.isStreaming else []
+            return ([reading.options for reading in readings], readings) if readings else None
         if frame.isStreaming:
             return stream_options(frame), [reading for reading in file_readings(frame) if reading.is_stream]
         if (query := Execution.current(frame.sparkSession)) is None:
