@@ -203,9 +203,7 @@ class SkippedFiles:
             _LOG.warning("the source %s is a glob pattern that matches no file yet", without_authority(pattern))
         is_first = not self._has_looked
         self._has_looked = True
-        # Spark takes the files of a sink from its log, and without recursion only one name for a single file.
-        is_single_file = [entry.path for entry in entries] == [without_authority(self._files.root or "")]
-        self._lists_replacements = not _is_sink(entries) and (self._is_recursive() or not is_single_file)
+        self._lists_replacements = not _is_sink(entries)  # Spark takes the files of a sink from its log
         unlisted, files = self._classify(entries)
         yield from unlisted
         if self._checkpoint is not None:
@@ -262,14 +260,11 @@ class SkippedFiles:
         glob = self._files.option("sardonyx.glob") or self._files.option("pathGlobFilter") or "*"
         return name_matches(re.sub(r"\\(.)", r"[\1]", glob), posixpath.basename(path))
 
-    def _is_recursive(self) -> bool:
-        return (self._files.option("recursiveFileLookup") or "").lower() == "true"
-
     def _placement(self, entries: list[Listed]) -> Callable[[Listed], str | None]:
         """The reason, if any, why Spark does not look for a file where it lies."""
         if _is_sink(entries):
             return lambda file: None if posixpath.basename(file.path).startswith("part-") else "unlogged"
-        if self._is_recursive():
+        if (self._files.option("recursiveFileLookup") or "").lower() == "true":
             return lambda _: None
 
         def is_in_partition(file: Listed) -> bool:
