@@ -70,13 +70,14 @@ NEW_COLUMNS = {
     "document": 2,
     "endpoint": 12,
     "former_subscription": 4,
-    "notification": 1,
+    "notification": 2,
     "source": 3,
     "store": 2,
     "subscription": 8,
 }
-NEW_DEFAULTS = {"endpoint": [False]}
-"""The values of the new columns that follow the empty columns: a released endpoint gets no reader links."""
+NEW_DEFAULTS = {"endpoint": [False], "store": [ANY]}
+"""The values of the new columns that follow the empty columns: a released endpoint gets no reader links, and the
+store notes its last notification."""
 
 
 @contextmanager
