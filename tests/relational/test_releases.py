@@ -82,11 +82,13 @@ store notes its last notification."""
 
 @contextmanager
 def upgraded(old: Database, moved: tuple[str, ...] = ()) -> Iterator[None]:
-    """As `unchanged`, except that some tables gain columns."""
+    """As `unchanged`, except that some tables gain columns, and that the time of the upgrade is stored."""
     before: dict[Any, Any] = {key: value for key, value in snapshot(old).items() if not key[2].startswith(moved)}
     for key, (_, rows) in before.items():
         if key[2] in NEW_COLUMNS:
             before[key] = ANY, [(*row, *NEW_COLUMNS[key[2]] * [None], *NEW_DEFAULTS.get(key[2], [])) for row in rows]
+        elif key[2] == "source_item":
+            before[key] = ANY, [*rows, ("upgrade:ids", "", "", ANY)]
     yield
     assert snapshot(old, before) == before
 
@@ -342,7 +344,7 @@ def test_the_upgrade_removes_feed_passwords(old: Database) -> None:
             f"UPDATE notification SET document_id = '{url(password)}' WHERE document_id = '{document_id}'",
         )
     Store(old).close()
-    assert sql(old, "SELECT source_id, item FROM source_item") == [("http://a.example/feed",) * 2]
+    assert sql(old, "SELECT source_id, item FROM source_item WHERE item <> ''") == [("http://a.example/feed",) * 2]
     for table in ("document", "notification"):
         ids = sql(old, f"SELECT DISTINCT document_id FROM {table} WHERE substr(document_id, 1, 4) = 'http'")
         assert sorted(ids) == [(url("first%25"),), (url("second"),)]  # notification ids are computed from them
