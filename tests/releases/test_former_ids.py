@@ -8,12 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from sardonyx.inputs.columns import FEW_DOCUMENTS
 from sardonyx.inputs.messages import MessageReader
+from sardonyx.service.api.uploads import Upload
 from sardonyx.service.contracts import SourceSettings
 from sardonyx.store import sources
 from tests.releases.archives import extract
 from tests.releases.writers import backlogs
-from tests.service.conftest import make
+from tests.service.clock import SimulatedClock
+from tests.service.conftest import client_of, make
 from tests.service.ids.pushing import push
 from tests.service.records import CHANGED, KINDS, ONE, TWO, deliver, forget_summaries, snapshot
 from tests.support.containers import zipped
@@ -104,3 +107,20 @@ def test_polled_messages_that_were_known_by_their_documents_are_not_published_ag
                 await service.close()
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(("days", "duplicates"), [(0, [True, False, False]), (30, [False] * 3)])
+def test_only_a_recent_document_stands_for_one_record_of_a_retry(tmp_path, monkeypatch, days, duplicates):
+    path, clock = "/v1/streams/s/documents", SimulatedClock()
+    clock.move(datetime.now(UTC) + timedelta(days=days) - clock.now())
+    with client_of(service := make(tmp_path, streams={"s": {"events": False}})) as client:
+        client.post(path, content="<sale/>").raise_for_status()
+        sources.save(service.store, "upgrade:ids", "", {}, {"": str(clock.now().timestamp())}, ())
+    with client_of(make(tmp_path, clock)) as client:
+        sales = client.post(f"{path}?record=sale", content=f"<a>{'<sale/>' * 3}</a>", headers={"Idempotency-Key": "1"})
+        assert [each["duplicate"] for each in sales.json()] == duplicates
+
+        monkeypatch.setattr(Upload, "_read", None)  # an old file that was never published stays in Arrow
+        lines = (json.dumps({"payload": "<a/>", "idempotency_key": f"file:1:a:{at}"}) for at in range(FEW_DOCUMENTS))
+        answers = client.post(path, content="\n".join(lines), headers={"Content-Type": "application/x-ndjson"}).json()
+        assert [each["duplicate"] for each in answers] == [False] * FEW_DOCUMENTS

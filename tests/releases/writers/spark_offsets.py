@@ -44,9 +44,9 @@ RECORDS_PER_TURN = 4
 
 
 def settings_of(admin: Administrator, url: str, folder: Path, runs_on: str = "spark") -> dict[str, Any]:
-    """The content of the service's settings file. The keys of the records are their ids."""
+    """The content of the service's settings file."""
     source = {"kafka": "main", "topic": TOPIC, "group": TOPIC, "runs_on": runs_on}
-    streams = {"shop": {"sources": [source], "keep_days": None, "events": False}}
+    streams = {"shop": {"sources": [source], "keep_days": None}}
     place = {"data": str(folder / "data"), "store": url, "schema": SCHEMA}
     return {**place, "kafka": {"main": admin.cluster}, "streams": streams}
 
@@ -67,8 +67,10 @@ def send(admin: Administrator, turn: int, prefix: str = "") -> None:
     """
     first = {"order": f"<order><id>{turn}</id></order>", "memo": "<memo/>", "broken": "<order"}
     for partition, payloads in enumerate([first, {"ship": f"<ship><id>{turn - 1}</id></ship>"}]):
-        records = [(f"{prefix}{name}-{turn}", payload) for name, payload in payloads.items()]
-        admin.send(TOPIC, records, partition=partition, headers={"timestamp": at(turn).isoformat()})
+        for name, payload in payloads.items():
+            key = f"{prefix}{name}-{turn}"
+            headers = {"timestamp": at(turn).isoformat(), "document-id": key}
+            admin.send(TOPIC, [(key, payload)], partition=partition, headers=headers)
 
 
 @asynccontextmanager

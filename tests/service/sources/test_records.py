@@ -3,6 +3,7 @@
 import asyncio
 import gzip
 import json
+import os
 import re
 from dataclasses import replace
 from datetime import timedelta
@@ -11,6 +12,7 @@ import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
+from sardonyx.kafka.records import Received
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
 from sardonyx.service.contracts import Message
@@ -20,7 +22,7 @@ from tests.service.ids.pushing import push
 from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, forget_summaries, snapshot
 from tests.support import manual
 from tests.support.containers import zipped
-from tests.support.feeds import reported, stored
+from tests.support.feeds import reported, serving, stored
 from tests.support.shared_data import DATA, needs_data
 
 
@@ -47,6 +49,68 @@ def test_a_record_that_changes_back_or_returns_notifies_and_equal_records_count(
     payloads = [snapshot(minute, *records) for minute, records in enumerate(versions)]
     expected = [[ONE, TWO], [CHANGED], [ONE], [CHANGED], [], [ONE, ONE], [ONE], []]
     assert deliver(tmp_path, way.split()[0], payloads, record="situation", **SNAPSHOTS[way]) == (expected, [])
+
+
+@pytest.mark.parametrize("way", SNAPSHOTS)
+def test_an_error_page_or_a_stray_file_is_no_empty_snapshot(tmp_path, way):
+    payloads = [snapshot(0, ONE, TWO), b"<html><body>Maintenance</body></html>", snapshot(1, ONE, TWO)]
+    assert deliver(tmp_path, way.split()[0], payloads, record="situation", **SNAPSHOTS[way])[0] == [[ONE, TWO], [], []]
+
+
+def test_the_records_of_all_messages_of_a_polled_list_are_one_snapshot(tmp_path):
+    versions = [([ONE], [THREE]), ([ONE], [CHANGED]), ([ONE, TWO], [CHANGED]), ([ONE, TWO], [THREE])]
+    payloads = [json.dumps([{"x": snapshot(0, *own).decode()} for own in each]).encode() for each in versions]
+    notified, _ = deliver(tmp_path, "feed", payloads, record="situation", extract="/x")
+    assert notified == [[ONE, THREE], [CHANGED], [TWO], [THREE]]
+
+
+def test_equal_records_of_two_json_files_are_events(tmp_path):
+    payloads = [json.dumps({"x": snapshot(minute, ONE).decode()}).encode() for minute in range(2)]
+    assert deliver(tmp_path, "folder", payloads, is_renamed=True, record="situation", extract="/x")[0] == [[ONE]] * 2
+
+
+@pytest.mark.parametrize("kind", ["feed", "folder"])
+def test_a_member_of_an_archive_that_changes_back_notifies(tmp_path, kind):
+    payloads = [zipped({"road.xml": each, "other.xml": TWO}) for each in (ONE, CHANGED, ONE)]
+    assert deliver(tmp_path, kind, payloads) == ([[ONE, TWO], [CHANGED], [ONE]], [])
+
+
+def test_equal_documents_of_numbered_files_and_of_two_folders_are_events(tmp_path):
+    async def run():
+        async with serving() as site:
+            for number in (1, 2):
+                site.put(f"/{number}.xml", snapshot(number, ONE))
+                (file := tmp_path / str(number) / "1.xml").parent.mkdir()
+                file.write_bytes(ONE)
+                os.utime(file, (1, 1))
+            numbered = {"numbered": site.url + "/{n}.xml", "first": 1, "record": "situation"}
+            service = make(
+                tmp_path, streams={"s": {"sources": [numbered, *({"folder": tmp_path / it} for it in "12")]}}
+            )
+            for runner in service.stages.supervisor.runners:
+                await runner.open()
+                await runner.read()
+            assert len(stored(service)) == 4
+            await service.stages.supervisor.shared.aclose()
+            await service.close()
+
+    asyncio.run(run())
+
+
+def test_equally_named_topics_of_two_clusters_give_their_records_different_names(tmp_path):
+    async def run():
+        clusters = {name: {"bootstrap.servers": ""} for name in "ab"}
+        service = make(
+            tmp_path, kafka=clusters, streams={"s": {"sources": [{"kafka": it, "topic": "t"} for it in "ab"]}}
+        )
+        names = []
+        for runner in service.stages.supervisor.runners:
+            await runner.open()
+            names += [each.name for each in runner._source._batch([Received(None, ONE, None, 0, 7)]).messages]
+        assert names == ["t-0-7", "b/t-0-7"]
+        await service.close()
+
+    asyncio.run(run())
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from sardonyx._core import is_json
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.envelopes import root_name
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
 from sardonyx.store import Store, seen
@@ -23,7 +24,15 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.seen import Seen
 from sardonyx.store.withholding import SourceKey
 
-__all__ = ["DeliveredRecords", "RecordSource", "SeenRecords", "SnapshotRecords", "digest_without_formatting"]
+__all__ = [
+    "DeliveredRecords",
+    "RecordSource",
+    "SeenRecords",
+    "SnapshotMembers",
+    "SnapshotRecords",
+    "digest_without_formatting",
+    "root_digest",
+]
 
 _START_TAG = re.compile(rb"""<[^\s!?/>]++(?:[^"'>]++|"[^"]*+"|'[^']*+')*+>""")
 _ATTRIBUTE = re.compile(rb"""\s++([^\s=]++)\s*+=\s*+("[^"]*+"|'[^']*+')""")
@@ -35,6 +44,8 @@ _COUNTED_RECORDS = 1_000_000
 _SUMMARY = 0
 """In place of a digest, the row that describes the snapshots of a part. Its `content` is the number of the newest
 document after the last complete snapshot, `published_s` the stamp of that snapshot, and `seen_s` the latest stamp."""
+_ROOT = 1
+"""In place of a digest, the row whose `content` is the `root_digest` of the last complete snapshot."""
 _AT_A_TIME, _BYTES = 500, 4 * 1024 * 1024
 
 
@@ -57,6 +68,11 @@ def digest_without_formatting(payload: bytes | str, salt: str = "") -> int:
         used = [(name, uri[1:-1]) for name, uri in declared if name == b"xmlns" or name[6:] + b":" in data]
         data += repr(sorted(used)).encode() if used else b""
     return _digest(salt.encode(errors="replace") + b"\0" + data)
+
+
+def root_digest(snapshot: bytes | str) -> int:
+    """A hash of the name of the first element. Without records, another name shows an error page or a stray file."""
+    return _digest((root_name(snapshot) or "").encode(errors="replace"))
 
 
 class RecordSource(NamedTuple):
@@ -180,6 +196,7 @@ class SnapshotRecords(SeenRecords):
         self._is_inherited = False
         """Whether the part is remembered as all of its recent records, without a summary, as up to release 0.7.0."""
         self._has_fault = False
+        self._has_records = False
         self._counts = Counter[int]()
         self._unsaved_counts = Counter[int]()
         self._ended: dict[str, int] = {}
@@ -196,11 +213,21 @@ class SnapshotRecords(SeenRecords):
         self._counts = Counter()
         self._unsaved_counts = Counter()
         self._has_fault = False
+        self._has_records = False
 
-    def end(self) -> None:
-        """The snapshot was read to its end. If it had a fault, the records that it lacks have not left."""
+    @property
+    def has_previous(self) -> bool:
+        """Whether a complete snapshot of this part is remembered."""
+        return bool(self._summary.published_s)
+
+    def end(self, root: int) -> None:
+        """The snapshot with a `root_digest` was read to its end. If it is damaged, no record has left."""
+        if not self._has_records:
+            known = seen.find(self._store, self._source, self._part, [_ROOT]).get(_ROOT)
+            self._has_fault |= known is None or known.content != root
         if not self._has_fault:
             self._ended[self._part] = self._summary.seen_s
+            self._unsaved[self._part][_ROOT] = Seen(root, 0, self._summary.seen_s)
 
     def note_faults(self, messages: Sequence[Message | Document]) -> None:
         """Take messages of the snapshot that may never be `compared`."""
@@ -213,6 +240,7 @@ class SnapshotRecords(SeenRecords):
             yield message, is_new
 
     def _identified(self, record: Message) -> tuple[Message, int]:
+        self._has_records = True
         place = 1
         if self._has_events or self._part:
             content = hash(record.payload)
@@ -257,6 +285,18 @@ class SnapshotRecords(SeenRecords):
     def forget(self, parts: Collection[str]) -> None:
         """Forget the records of files that are gone."""
         seen.forget(self._store, self._source, parts, self._now() + _DAY)
+
+
+class SnapshotMembers(SnapshotRecords):
+    """For the archives of a folder. A member is compared with the member of its name in the previous version."""
+
+    def _identified(self, record: Message) -> tuple[Message, int]:
+        self._has_records = True
+        member = record.name.partition("!/")[2]
+        since, previous_stamp, _ = self._summary
+        key = f"{self._record_key}/{record.name} {previous_stamp}"
+        digest = _digest(member.encode(errors="replace") + b"\0" + as_bytes(record.payload))
+        return record._replace(idempotency_key=key, since=since), digest
 
 
 def _chunk[Given: Message | Document](messages: Iterator[Given]) -> Iterator[Given]:

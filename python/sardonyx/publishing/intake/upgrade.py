@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 
+import pyarrow as pa
+
+from sardonyx._core import content_ids
 from sardonyx.inputs.file_keys import modified_s
 from sardonyx.model import Document
 from sardonyx.publishing.identity import Incoming, content_id
@@ -13,7 +16,6 @@ from sardonyx.publishing.intake.policy import MESSAGES
 from sardonyx.publishing.references import References
 from sardonyx.store import Store, sources
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.samples import upload_key
 
 __all__ = ["FormerIds"]
 
@@ -42,19 +44,26 @@ class FormerIds:
             return file_s <= self._upgraded_at.timestamp()
         return self._now() < self._upgraded_at + _RETRIES
 
-    def uploaded(self, documents: Sequence[Document], idempotency_key: str) -> bool:
-        """Whether the store has a document of one upload under the id that the hash of that upload gives it.
+    def has_any(self, stream: str, payloads: pa.Array) -> bool:
+        """Whether a stream has a document under the hash of one of some payloads."""
+        hashes = content_ids(payloads).drop_null().cast(pa.large_string())
+        return bool(self._references.lookup.known_ids(stream, hashes.to_pylist()))
 
-        The key of the stored document is unknown. The first key that comes counts as that key, unless it names a file.
+    def uploaded(self, documents: Sequence[Document], idempotency_key: str, event: str) -> bool:
+        """Whether the store has a document of one item of an upload under the id that the item's hash gives it.
+
+        The key of the stored document is unknown. Unless the key names a file, that document must be recent, and
+        stands only for the first `event` that comes, which is the item's `event_name`.
         """
-        stream = documents[0].stream or ""
         lookup = self._references.lookup
-        ids = list(filter(None, map(_hashed_id, documents)))
-        if not (stored := next(iter(lookup.by_ids(stream, ids).values()), None)):
-            return bool(lookup.known_repeat_keys(upload_key(each, stream) for each in ids))
+        ids = filter(None, map(_hashed_id, documents))
+        if not (stored := next(iter(lookup.by_ids(documents[0].stream, ids).values()), None)):
+            return False
         if modified_s(idempotency_key) is not None:
             return True
-        any_key, this_key = (content_id(f"{stored.number} was retried\n{key}") for key in ("", idempotency_key))
+        if (arrival := stored.document.arrival) is None or arrival < self._now() - 2 * _RETRIES:
+            return False
+        any_key, this_key = (content_id(f"{stored.number} was retried\n{key}") for key in ("", event))
         if known := lookup.known_repeat_keys([any_key, this_key]):
             return this_key in known
         lookup.add_repeat_keys([(stored.number, any_key), (stored.number, this_key)])

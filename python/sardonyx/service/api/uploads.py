@@ -313,14 +313,12 @@ class Upload:
             self._has_hashed_ids |= not self.is_lines
             return self._read(document, "")
         key = line_key or self._request_key
+        name = event_name(payload, key and f"{self._owner}\n{key}\n{'' if line_key else position}")
         if key and intake.former_ids.may_know(key):
             hashed = self._read(document, "")
-            if intake.former_ids.uploaded(hashed, key):
-                self._has_hashed_ids = True
+            if intake.former_ids.uploaded(hashed, key, name):
                 return hashed
-        if key:
-            key = f"{self._owner}\n{key}\n{'' if line_key else position}"
-        return self._read(document, event_name(payload, key))
+        return self._read(document, name)
 
     def _read(self, document: Document, name: str) -> list[Document]:
         """As `_contents`, with the `Message.name` that the item gets."""
@@ -361,9 +359,10 @@ class Upload:
         if 0 < keys.null_count < len(keys):
             return False
         former_ids = self._service.intake.former_ids
-        if keys.null_count:
-            return self._request_key is None or not former_ids.may_know(self._request_key)
-        return former_ids.keys_until is None or not any(map(former_ids.may_know, keys.to_pylist()))
+        if former_ids.keys_until is None:
+            return True
+        given_keys = filter(None, [self._request_key]) if keys.null_count else keys.to_pylist()
+        return not (any(map(former_ids.may_know, given_keys)) and former_ids.has_any(self.stream, given.payloads))
 
     def _retry_keys(self, given: DocumentColumns, line_keys: pa.Array) -> pa.Array | None:
         """For each row without an id, the key that `_contents` gives to `event_name`; None if they have none."""

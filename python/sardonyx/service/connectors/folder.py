@@ -25,9 +25,10 @@ from sardonyx.inputs.extraction import ends_as_json, with_json
 from sardonyx.inputs.messages import Message
 from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
+from sardonyx.publishing.identity import fingerprint
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
-from sardonyx.publishing.intake.seen_records import SnapshotRecords
+from sardonyx.publishing.intake.seen_records import SnapshotMembers, SnapshotRecords, root_digest
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.record_notices import record_source, report_skipped
@@ -43,6 +44,8 @@ _PATIENCE_SECONDS = 60.0
 """So long a file may stay unfinished; then it is published as it is, and becomes a dead letter."""
 _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
+_HEAD = 16_384
+"""So many bytes of a file hold its first element."""
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
 _MOVED = "- -"
@@ -72,6 +75,11 @@ class FolderSettings(SourceSettings, frozen=True):
     def poll_seconds(self) -> float:
         """The polling interval."""
         return self.every_seconds or 1.0
+
+    @property
+    def lists_events(self) -> bool:
+        """With `extract`, each file is a message."""
+        return self.extract is not None
 
     def source(self, context: Any) -> Source:
         """The source that polls the folder."""
@@ -138,14 +146,18 @@ class FolderSource(Source):
         self._has_messages = settings.extract is not None
         """Whether the files are JSON messages, whose documents the runner extracts and splits."""
         self._reader = FileReader(limits=with_json(broker.limits)) if self._has_messages else self._decoder.reader
-        self._compares_by_file = settings.skip_repeated_records is None
+        self._compares_by_file = settings.skip_repeated_records is None or settings.record is None
         self._before_commit = self._report_moved_records if keeps_repeats and not has_events else None
         self._record = None if self._has_messages else settings.record
         is_skipping = self._record is not None and self._decoder.skips_repeated_records
         own = record_source(context, ignore_formatting=settings.ignore_formatting)
         key = self._decoder.record_key
         self._seen = SnapshotRecords(own, key, has_events=has_events, is_folder=True) if is_skipping else None
-        self._compares_files = is_skipping and not self._compares_by_file
+        self._compares_members = has_events and settings.record is None and not self._has_messages
+        if self._compares_members:
+            self._seen = SnapshotMembers(own, key, has_events=True)
+        self._prefix = _prefix(settings, context) if has_events else ""
+        self._compares_files = settings.record is not None and bool(settings.skip_repeated_records)
         """Whether each file is the snapshot that follows the previous file. It then has a batch of its own."""
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
@@ -345,10 +357,14 @@ class FolderSource(Source):
                 if _mark(os.fstat(opened.fileno())) != file.mark:
                     return  # it is being written again
                 opened.seek(0)
-                whole = Message(None, file.name, since=int(number or 0) if published else 0)
+                root = (
+                    None if self._seen is None or (kept and self._compares_members) else root_digest(opened.read(_HEAD))
+                )
+                opened.seek(0)
+                whole = Message(None, self._prefix + file.name, since=int(number or 0) if published else 0)
                 items = islice(kept or self._reader.items(opened, file.path, self._warn), unchanged, None)
                 message = None
-                for message, is_new in self._unseen(file, self._messages(whole, items)):
+                for message, is_new in self._unseen(file, whole, items, root):
                     if is_new:
                         self._batch.messages.append(message)
                     yield size_of(message.payload)
@@ -362,17 +378,24 @@ class FolderSource(Source):
         _logger.warning("%s", warning)
         report_skipped(self._reporter, warning)
 
-    def _unseen(self, file: _File, messages: Iterable[Message]) -> Iterator[tuple[Message, bool]]:
-        if self._seen is None:
-            yield from ((each, True) for each in messages)
-        else:
-            self._seen.begin(file.name if self._compares_by_file else "")
-            yield from self._seen.compared(messages)
-            self._seen.end()
+    def _unseen(
+        self, file: _File, whole: Message, items: Iterable[Item], root: int | None
+    ) -> Iterator[tuple[Message, bool]]:
+        """Each message of a file, and whether it is new. A file that is one document has no `root`."""
+        if self._seen is None or root is None:
+            yield from ((each, True) for each in self._messages(whole, items))
+            return
+        self._seen.begin(file.name if self._compares_by_file else "")
+        if whole.since and not self._seen.has_previous:  # only their ids tell which of its parts are stored
+            whole = whole._replace(name=file.name)
+        yield from self._seen.compared(self._messages(whole, items))
+        self._seen.end(root)
 
     def _messages(self, file: Message, items: Iterable[Item]) -> Iterator[Message]:
         for item in items:
             message = self._decoder.part(file, item)
+            if self._compares_members and item.suffix and message.fault is None:
+                message = message._replace(idempotency_key=self._decoder.record_key)
             # A replaced file may have an equal event at the same position.
             yield message._replace(since=file.since) if self._has_events else message
 
@@ -422,6 +445,17 @@ class FolderSource(Source):
                 "published. If records were inserted or removed, these are repeats; see skip_repeated_records"
             )
             self._reporter.event("source-repeat", text, cause="moved", count=len(changed))
+
+
+def _prefix(settings: FolderSettings, context: Context) -> str:
+    """Keeps the files of a stream's further folders apart from equal files in its first folder."""
+    stream = context.shared.settings.streams.get(context.stream)
+    names = [each.name for each in (stream.sources if stream else ()) if isinstance(each, FolderSettings)]
+    return (
+        f"{fingerprint(os.fsencode(settings.name))[:8]}/"
+        if settings.name in names and names[0] != settings.name
+        else ""
+    )
 
 
 def _name(path: str, folder: str) -> str:

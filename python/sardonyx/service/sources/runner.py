@@ -18,7 +18,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES, MESSAGES
-from sardonyx.publishing.intake.seen_records import DeliveredRecords, SeenRecords, SnapshotRecords
+from sardonyx.publishing.intake.seen_records import DeliveredRecords, SeenRecords, SnapshotRecords, root_digest
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.joins import Input, SourceProgress
@@ -445,15 +445,17 @@ class Runner:
             snapshot.discard()
             await asyncio.to_thread(snapshot.begin)
             snapshot.note_faults(messages)
+        first = messages[0]
         if self.extractor is None:
             self.health.duplicates += await self._commit(messages, batch)
         else:
             async for files in self.extractor.portions(messages, self._note_retry):
-                if snapshot is not None:
+                if snapshot is not None and files:
                     snapshot.note_faults(files)
+                    first = files[0]
                 self.health.duplicates += await self._commit(files, batch)
-        if snapshot is not None:
-            snapshot.end()
+        if snapshot is not None and batch.is_whole_snapshot:
+            await asyncio.to_thread(snapshot.end, root_digest(first.payload or b""))
             await _written(snapshot.save)
 
     async def _commit(self, messages: Sequence[Message | Document], batch: MessageBatch) -> int:

@@ -69,7 +69,10 @@ class Supervisor:
         A tenant's feed takes no worker from the operator's, and only that tenant's joins wait for it.
         """
         workers = None if source.poll_seconds is None else self._workers["" if tenancy else source.connector]
-        decoder = self.shared.intake.decoder(name, source.record, source.skip_repeated_records)
+        skips = source.skip_repeated_records
+        if skips is None and source.lists_events and self.shared.intake.has_events(stream):
+            skips = False
+        decoder = self.shared.intake.decoder(name, source.record, skips)
         extractor = None
         decoder.mask = masker = Masker(secrets_of(source))
         if source.extract is not None:

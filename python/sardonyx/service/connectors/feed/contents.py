@@ -39,6 +39,8 @@ class Contents:
     documents: dict[str, Document] = field(default_factory=dict)
     envelopes: dict[str, tuple[bytes | str, dict[str, Document]]] = field(default_factory=dict)
     """By name, each member of an archive that was unwrapped, with its part of `documents`."""
+    is_error_page: bool = False
+    """Whether the response has neither records nor the root of the last response that had some."""
     is_document: bool = False
     """Whether the response is itself the one document."""
     repairs: set[str] = field(default_factory=set)

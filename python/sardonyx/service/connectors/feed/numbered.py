@@ -80,6 +80,11 @@ class NumberedSettings(PolledSettings, frozen=True):
         """The URL without credentials."""
         return public_url(self.numbered)
 
+    @property
+    def lists_events(self) -> bool:
+        """Each file is an update."""
+        return True
+
     def url_of(self, number: int) -> str:
         """The URL of a file.
 

@@ -15,7 +15,8 @@ from sardonyx.store.seen import Seen
 __all__ = ["Snapshots"]
 
 _PART, _DIGEST = "snapshot", 0
-"""The row whose `content` is the number of the newest document when the previous response was published."""
+"""The row whose `content` is the number of the newest document when the previous response was published.
+Its `published_s` is the `root_digest` of that response."""
 
 
 class Snapshots:
@@ -30,6 +31,23 @@ class Snapshots:
         self._source = (context.memory.source_id, context.stream)
         self._has_events = context.shared.intake.has_events(context.stream)
         self._has_changed = False
+        self._root = 0
+
+    @property
+    def has_changed(self) -> bool:
+        """Whether the response that `unseen` got may have other keys than the previous response."""
+        return self._has_changed
+
+    def is_error_page(self, root: int, *, has_records: bool) -> bool:
+        """Take the `root_digest` of a response that is split into records. Call it before `unseen`."""
+        if has_records:
+            self._root = root
+            return False
+        previous = seen.find(self._shared.store, self._source, _PART, [_DIGEST]).get(_DIGEST)
+        if previous is None or previous.published_s != root:
+            return True
+        self._root = root
+        return False
 
     def unseen(self, keys: Collection[str], former_keys: Mapping[str, str] | None = None) -> dict[str, int]:
         """The keys that the previous response lacked, each with its `Message.since`.
@@ -41,7 +59,7 @@ class Snapshots:
             return {key: 0 for key in keys if key not in remembered}
         present = self._memory.present
         previous = seen.find(self._shared.store, self._source, _PART, [_DIGEST]).get(_DIGEST)
-        self._has_changed = previous is None or present.keys() != set(keys)
+        self._has_changed = previous is None or present.keys() != set(keys) or self._root != previous.published_s
         new = [key for key in keys if key not in present]
         if previous is not None:
             return dict.fromkeys(new, previous.content)
@@ -59,6 +77,6 @@ class Snapshots:
         """Call it when the response that `unseen` got is published, and the memory has its keys."""
         if self._has_changed:
             self._memory.save_items()  # with the new number and the old keys, a restart would publish them again
-            row = Seen(self._shared.intake.last_number(), 0, int(self._shared.clock.now().timestamp()))
+            row = Seen(self._shared.intake.last_number(), self._root, int(self._shared.clock.now().timestamp()))
             seen.note(self._shared.store, self._source, {_PART: {_DIGEST: row}})
             self._has_changed = False

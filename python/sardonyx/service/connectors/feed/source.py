@@ -24,7 +24,7 @@ from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, shortened
 from sardonyx.publishing.intake.events import numbered
 from sardonyx.publishing.intake.policy import ENTRIES, FILES
-from sardonyx.publishing.intake.seen_records import digest_without_formatting
+from sardonyx.publishing.intake.seen_records import digest_without_formatting, root_digest
 from sardonyx.service.connectors.feed.articles import ENTRY
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
@@ -225,14 +225,23 @@ class FeedSource(Source):
             has_stable_links = self._has_events and not self._memory.present.keys().isdisjoint(found)
             repeats = None if self._repeats_records or has_stable_links else f"a file of {name}"
             former_keys = {key: _content_key(each) for key, each in found.items()}
+            unseen = await self._work(self._snapshots.unseen, found, former_keys)
+            # The runner compares the records of all messages. Known links are not followed again, and it lacks these.
+            is_whole = self._has_events and not any(isinstance(each.content, Link) for each in found.values())
+            if is_whole and self._record is not None and not self._repeats_records and self._snapshots.has_changed:
+                unseen = {key: unseen.get(key, 0) for key in found}
             new = []
-            for key, since in (await self._work(self._snapshots.unseen, found, former_keys)).items():
+            for key, since in unseen.items():
                 each = found[key]
                 is_distinct = each.name or (self._has_events and not isinstance(each.content, Link))
                 retry_key = None if is_distinct else repeats
                 new.append(Message(each.message, f"{name}#{key}", since=since, idempotency_key=retry_key))
             yield MessageBatch(
-                new, marks=dict.fromkeys(found, _PUBLISHED), policy=FILES, is_backlog=self._is_backlog(found)
+                new,
+                marks=dict.fromkeys(found, _PUBLISHED),
+                policy=FILES,
+                is_backlog=self._is_backlog(found),
+                is_whole_snapshot=is_whole,
             )
             self._memory.retain(found)
             await self._work(self._snapshots.complete)
@@ -262,6 +271,9 @@ class FeedSource(Source):
         contents = self._contents.of_source(response, self._id)
         if contents.is_document or (self._repeats_records and not contents.entries):
             return contents, set()
+        if self._record is not None and not contents.entries:
+            root = root_digest(response.payload)
+            contents.is_error_page = self._snapshots.is_error_page(root, has_records=bool(contents.documents))
         if contents.entries and self._contents.linked_format is None and not self._has_checked_version:
             warn_of_old_prefixes(self._context, *next(iter(contents.entries.values())))
             self._has_checked_version = True
@@ -297,7 +309,7 @@ class FeedSource(Source):
         Failed links are added to `contents.errors`.
         """
         memory, resumed_since = self._memory, self._memory.backlog_since
-        is_damaged = bool(contents.errors) and not contents.entries
+        is_damaged = contents.is_error_page or (bool(contents.errors) and not contents.entries)
         marks, documents, reformatted = await self._work(self._documents, contents, published)
         yield MessageBatch(_oldest_first(documents), policy=FILES, is_backlog=self._is_backlog(contents.documents))
         report_reformatted(self._context.reporter, reformatted)
@@ -326,10 +338,10 @@ class FeedSource(Source):
         marks |= dict.fromkeys(entries.backlog.intersection(failed), PENDING)
         yield MessageBatch(marks=marks, follows_loss=has_lost)
         self._was_polled = True
-        # What a damaged archive lacks has not left it.
+        # What a damaged response lacks has not left it.
         if forgotten := memory.retain({*marks, *memory.present} if is_damaged else marks):
             await self._work(self._sorter.remember, forgotten)
-        if not (contents.entries or contents.errors):
+        if not (contents.entries or is_damaged):
             await self._work(self._snapshots.complete)
 
     def _documents(self, contents: Contents, published: set[str]) -> tuple[dict[str, str | None], list[Document], int]:

@@ -88,7 +88,8 @@ class TopicSettings(SourceSettings, frozen=True):
         cluster = Cluster(f"kafka.{self.kafka}", context.shared.settings.kafka[self.kafka])
         group = self._group(context.service_id, context.stream)
         skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
-        topic = TopicSource(context, cluster, self._topics[0], group, f"{self.name} {group}" if skips_history else None)
+        history = f"{self.name} {group}" if skips_history else None
+        topic = TopicSource(context, cluster, self._topics[0], group, history, self._label(context))
         if self.runs_on == "spark":
             return SparkTopicSource(context, self.spark_options(context.service_id, context.stream), topic)
         return topic
@@ -96,6 +97,13 @@ class TopicSettings(SourceSettings, frozen=True):
     def spark_options(self, service_id: str, stream: str) -> Options:
         """The settings of this source that Spark's tasks need."""
         return Options(self.record, self.skip_repeated_records, self._group(service_id, stream), self.ignore_formatting)
+
+    def _label(self, context: Any) -> str:
+        """Keeps its records apart from those of an equally named topic that its stream reads on another cluster."""
+        stream = context.shared.settings.streams.get(context.stream)
+        topics = (each for each in (stream.sources if stream else ()) if isinstance(each, TopicSettings))
+        first = next((each.kafka for each in topics if self._topics[0] in each._topics), self.kafka)
+        return "" if first == self.kafka else f"{self.kafka}/"
 
     def _group(self, service_id: str, stream: str) -> str:
         return self.group or f"sardonyx-service-{service_id}-{stream}"

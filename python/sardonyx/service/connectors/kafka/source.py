@@ -51,10 +51,11 @@ class TopicSource(KafkaLink):
     """Reads one topic. Records that come again after a crash are duplicates, which the store drops."""
 
     def __init__(
-        self, context: Context, cluster: Cluster, topic: str, group: str, skips_history_as: str | None
+        self, context: Context, cluster: Cluster, topic: str, group: str, skips_history_as: str | None, label: str = ""
     ) -> None:
         """With a name it skips the history, but only the first time for that name in this store.
 
+        A `label` precedes the names of its records.
         Offsets that are missing later have expired, or the topic is new: skipping would lose records.
         """
         super().__init__(cluster)
@@ -65,7 +66,8 @@ class TopicSource(KafkaLink):
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._topic_id: str | None = None
-        self._prefix = topic
+        self._label = label
+        self._prefix = label + topic
         """Begins the names of the records of that topic id."""
         self._filtered = context.shared.intake.references.streams.filtered
         self._reader = Reader(self._connection, topic, group, context.shared.clock.now)
@@ -150,7 +152,7 @@ class TopicSource(KafkaLink):
             is_new = await asyncio.to_thread(
                 kafka_offsets.is_recreated, self._store, self._group, self._topic, topic_id
             )
-            self._prefix = f"{self._topic}~{fingerprint(topic_id)[:8]}" if is_new else self._topic
+            self._prefix = self._label + self._topic + (f"~{fingerprint(topic_id)[:8]}" if is_new else "")
             self._topic_id = topic_id
 
     def _disconnect(self) -> None:
