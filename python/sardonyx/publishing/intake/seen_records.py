@@ -202,11 +202,15 @@ class SnapshotRecords(SeenRecords):
         self._ended: dict[str, int] = {}
         """By part, the stamp of a complete snapshot that is not saved yet."""
 
-    def begin(self, part: str = "") -> None:
-        """A snapshot begins. The previous one of its part must be saved."""
+    def begin(self, part: str, *, was_in_source: bool = False) -> None:
+        """A snapshot begins. The previous one of its part must be saved.
+
+        If the part `was_in_source`, an earlier release may have remembered its records for the whole source.
+        """
         self._part = part
         stored = seen.find(self._store, self._source, part, [_SUMMARY]).get(_SUMMARY)
-        inherited_s = None if part or stored else seen.latest(self._store, self._source, 2**62)
+        may_inherit = stored is None and (was_in_source or not part)
+        inherited_s = seen.latest(self._store, self._source, 2**62) if may_inherit else None
         self._is_inherited = inherited_s is not None
         summary = stored or Seen(0, 0, inherited_s or 0)
         self._summary = summary._replace(seen_s=max(self._now(), summary.seen_s + 1))

@@ -76,11 +76,6 @@ class FolderSettings(SourceSettings, frozen=True):
         """The polling interval."""
         return self.every_seconds or 1.0
 
-    @property
-    def lists_events(self) -> bool:
-        """With `extract`, each file is a message."""
-        return self.extract is not None
-
     def source(self, context: Any) -> Source:
         """The source that polls the folder."""
         return FolderSource(self, context)
@@ -118,6 +113,8 @@ class _Batch:
     messages: list[Message] = field(default_factory=list)
     marks: dict[str, str] = field(default_factory=dict)
     """Size, time and hash of the files that end in this batch."""
+    file_name: str = ""
+    """The last file that has added a message."""
     is_last: bool = False
     """Whether it ends a listing. The files of a listing have no order, so each earlier batch may have newer ones."""
 
@@ -157,8 +154,10 @@ class FolderSource(Source):
         if self._compares_members:
             self._seen = SnapshotMembers(own, key, has_events=True)
         self._prefix = _prefix(settings, context) if has_events else ""
-        self._compares_files = settings.record is not None and bool(settings.skip_repeated_records)
-        """Whether each file is the snapshot that follows the previous file. It then has a batch of its own."""
+        is_compared = settings.record is not None and settings.skip_repeated_records is not False
+        self._compares_files = is_compared and (self._has_messages or not self._compares_by_file)
+        """Whether each file needs a batch of its own: it follows the previous file, or the runner compares it."""
+        self._remembered = self._seen or (SnapshotRecords(own, key, has_events=has_events) if is_compared else None)
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = QuietBroker(broker)
@@ -216,6 +215,7 @@ class FolderSource(Source):
                 before_commit=self._before_commit,
                 is_in_order=is_in_order,
                 is_backlog=is_backlog,
+                snapshot_of=batch.file_name if self._compares_by_file else "",
             )
             last = await asyncio.to_thread(self._intake.last_number)
             if self._seen is not None:
@@ -258,8 +258,8 @@ class FolderSource(Source):
 
     def _retain(self, found: Collection[str]) -> None:
         forgotten = self._memory.retain(found)
-        if self._seen is not None and self._compares_by_file:
-            self._seen.forget(forgotten)
+        if self._remembered is not None and self._compares_by_file:
+            self._remembered.forget(forgotten)
 
     def _of_first_poll(self, new: list[_File], found: Collection[str], since: datetime) -> list[_File]:
         """A first poll was interrupted, or the folder has moved. What has come since then is left for the next poll."""
@@ -367,6 +367,7 @@ class FolderSource(Source):
                 for message, is_new in self._unseen(file, whole, items, root):
                     if is_new:
                         self._batch.messages.append(message)
+                        self._batch.file_name = file.name
                     yield size_of(message.payload)
                 if message is None and self._record is not None and not unchanged:
                     text = f"the file {file.name!r} has no element {self._record!r}, so nothing of it is published"

@@ -443,7 +443,8 @@ class Runner:
             return
         if (snapshot := self._records if isinstance(self._records, SnapshotRecords) else None) is not None:
             snapshot.discard()
-            await asyncio.to_thread(snapshot.begin)
+            is_known = any(isinstance(each, Message) and each.since for each in messages)
+            await asyncio.to_thread(snapshot.begin, batch.snapshot_of, was_in_source=is_known)
             snapshot.note_faults(messages)
         first = messages[0]
         if self.extractor is None:
