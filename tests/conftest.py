@@ -120,6 +120,14 @@ def ids_of_releases(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
+def ids_of_released_services(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lets the service give the rows that it logs after an upgrade the ids that the releases have recorded."""
+    from tests.releases.former_ids import rows_as_released
+
+    monkeypatch.setattr("sardonyx.store.reading.pages._rows", rows_as_released)
+
+
+@pytest.fixture
 def refusing_address() -> Iterator[str]:
     """An address that refuses connections: the test holds the port, and does not listen."""
     with socket.socket() as held:

@@ -203,6 +203,7 @@ def test_the_reports_of_progress_of_the_release_are_understood() -> None:
 @pytest.mark.parametrize(
     ("release", "migration"), [("be2618e", "0023"), ("49b9b82", "0028"), ("cc5db0b", "0029"), ("30c70b4", "0031")]
 )
+@pytest.mark.usefixtures("ids_of_released_services")
 def test_publishing_continues_from_the_offsets_that_spark_left_in_the_store(
     cluster: tuple[str, kafka.Line], database: str, tmp_path: Path, release: str, migration: str, runs_on: str
 ) -> None:
