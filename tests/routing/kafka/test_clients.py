@@ -80,7 +80,8 @@ def test_a_header_name_that_is_not_utf8_stops_nothing(admin: Administrator, topi
     forwarded, letter = route(router, received, {}, key_is_id=True)
     assert (forwarded.topic, forwarded.key, letter.topic, letter.key) == ("link.b", b"fine", "dead-letters", b"odd")
     assert "not UTF-8" in json.loads(letter.value)["error"]["message"]
-    service, messages = make(tmp_path), [read_record(MessageReader("shop"), each, topic).message for each in received]
+    reader = MessageReader("shop", key_is_id=True)
+    service, messages = make(tmp_path), [read_record(reader, each, topic).message for each in received]
     with asyncio.Runner() as runner:
         runner.run(service.intake.publish(messages, "shop"))
         (document,), (refusal,) = service.documents(), service.dead_letters()

@@ -8,6 +8,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
@@ -72,7 +73,8 @@ class GivenPaths:
         """How the ids of the files' documents begin, in contrast to the ids that a table states."""
         is_whole = is_remote(self._default) or all(os.path.isabs(path) or uri_scheme(path) for path in self._paths)
         starts = [re.split(r"[*?[{\\]", path)[0].rstrip("/") for path in self._paths]
-        prefix = os.path.commonprefix(starts)  # noqa: RUF071 (ids are compared as texts)
+        shared = takewhile(lambda characters: len(set(characters)) == 1, zip(*starts, strict=False))
+        prefix = "".join(characters[0] for characters in shared)
         return FileIds("" if is_whole else os.path.join(os.getcwd(), ""), prefix)
 
     def map(self, source: FileSource, work: Work, schema: StructType) -> DataFrame:
