@@ -253,7 +253,7 @@ def test_a_store_and_its_matchers_log_each_loss_once(said, tmp_path):
         for number, publisher in enumerate((store.broker(), SavedIndex(store, tmp_path).broker, matcher)):
             store.publish([Document(f"d{number}", "<a>")], publisher)
         for _ in range(2):
-            store.publish([Document("taken", "<a/>"), Document("taken", "<b/>")], matcher)
+            store.publish([Document("\0", "<a/>")], matcher)
         matcher.close()
     assert [message.partition(":")[0] for message in said()] == [
         "subscriptions that were refused",

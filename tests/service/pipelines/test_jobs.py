@@ -146,7 +146,8 @@ async def test_documents_that_expired_before_they_were_joined_survive_retention_
 ) -> None:
     """The first order is joined before a run of retention, and the second during that run."""
     stop_jobs(monkeypatch, "retention")
-    async with following(tmp_path, database, crashes=True) as service:
+    streams = STREAMS | {"s": STREAMS["s"] | {"keep_days": 30}}
+    async with following(tmp_path, database, crashes=True, streams=streams) as service:
         (await account_of(service, tenant)).register_many([join("shipped", SHIPPED)])
         with driving(service.settings) as driver:
             job, delete_old = Job(driver), retention.delete_old

@@ -140,7 +140,10 @@ def pipeline_files(spark: SparkSession, settings: PipelineSettings) -> SourceFil
     omitted = []
     sink = settings.sink.location if settings.sink.format in ("delta", *FILE_FORMATS) else None
     for folder in filter(None, [settings.checkpoint, sink]):
-        inner = resolved(HadoopPath(spark, folder, source.options | settings.sink.options))
+        try:
+            inner = resolved(HadoopPath(spark, folder, source.options | settings.sink.options))
+        except OSError:  # opening the sink or the checkpoint gives an error that names the setting
+            continue
         if inner.startswith(f"{outer}/"):
             omitted.append(without_authority(str(listed)).rstrip("/") + inner.removeprefix(outer))
         elif inner == outer and not is_selective:
