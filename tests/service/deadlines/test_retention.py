@@ -266,3 +266,32 @@ def test_a_stream_that_a_former_release_has_deleted_from_is_known_to_be_incomple
     assert completeness.complete_since(store, None) == {"shop": rig.clock.now() - timedelta(days=30)}
     assert conditions(rig) == [("retention-off", "shop", "")]
     assert not former_retention.is_unrecorded(store)
+
+
+@pytest.mark.parametrize("cause", ["pause", "edit", "lost snapshot"])
+def test_a_reply_that_the_quota_has_deleted_gives_no_false_alarm(rig, monkeypatch, cause):
+    """Two replies fit, and all requests stay."""
+    monkeypatch.setattr(window_quotas, "_RUN_BYTES", 1)
+    rig.start(streams={"shop": {}, "depot": {"keep_days": 30}})
+    rig.become("acme", backlog_bytes=700)
+    rig.subscribe(within("60 d"))
+    backdate(rig, tables.subscription.c.changed_at)
+    if cause == "pause":
+        editing.pause(rig.account, "watch")
+    for number in range(1, 5):
+        publish(rig, order(number), ship(number, 0))
+        rig.clock.move(timedelta(days=1))
+    publish(rig, order(5))
+    wait(rig, 35)
+    assert stored(rig) == ["o1", "o2", "o3", "o4", "o5", "s3", "s4"]
+    if cause == "pause":
+        editing.resume(rig.account, "watch")
+    elif cause == "edit":
+        rig.subscribe(within("59 d"))
+    else:
+        rig.stop()
+        sql(rig.folder / "data" / "sardonyx.db", "DELETE FROM sardonyx_join_snapshot")
+        rig.start()
+    rig.idle(1)
+    rig.clock.move(timedelta(days=30))
+    assert [name for name, _ in reported(rig)] == ["o5"]

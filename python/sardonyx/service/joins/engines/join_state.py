@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Iterator,
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cache, partial
 from itertools import groupby, islice
 from operator import itemgetter
 from typing import NamedTuple
@@ -35,7 +35,7 @@ from sardonyx.store.joins.join_advances import Advance, Logged
 from sardonyx.store.joins.join_periods import Period, period_of
 from sardonyx.store.joins.join_snapshots import Snapshot
 from sardonyx.store.reading import history
-from sardonyx.store.scope import tenant_of
+from sardonyx.store.scope import prefix_in, tenant_of
 from sardonyx.store.tenants import Registration
 
 __all__ = ["AddJoins", "JoinMemory", "tenant_key"]
@@ -312,10 +312,12 @@ class JoinMemory(ABC):
         """An owner's joins by their registration, or by the first arrival that is usable for them if that is later."""
         broker = self._broker_of(owner)
         deleted = completeness.complete_since(self._store, self._streams([owner]))
+        floor_of = cache(partial(completeness.quota_floor, self._store))
         beginnings: dict[_Beginning, list[Registration]] = {}
         for join in joins:
             name = join.subscription.subscription_id
-            usable = None if broker is None else first_usable_arrival_of(broker.index, name, deleted, self.now())
+            floor = floor_of(prefix_in(name))
+            usable = None if broker is None else first_usable_arrival_of(broker.index, name, deleted, self.now(), floor)
             moment = max(join.changed_at, usable or join.changed_at)
             beginnings.setdefault(_Beginning(moment, moment == join.changed_at), []).append(join)
         return beginnings

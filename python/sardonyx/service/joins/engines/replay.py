@@ -37,7 +37,7 @@ from sardonyx.store.joins import join_advances, join_queue, join_rebuilds
 from sardonyx.store.joins.join_advances import Advance, Logged
 from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.store.reading import history
-from sardonyx.store.scope import NOTICES
+from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.subscriptions import tabular
 
 __all__ = ["Gap", "Replay", "WriteJoined", "is_new"]
@@ -258,7 +258,21 @@ class Replay:
     def _first_usable_arrival(self) -> datetime | None:
         deleted = completeness.complete_since(self._store, self._streams) if self._can_hold else {}
         end_us = min(row.paused_us for row in self.rebuilds) if self.is_resumed else to_microseconds(self._memory.now())
-        return first_usable_arrival(deleted, self._streams, end_us - self._reach_us)
+        return first_usable_arrival(deleted, self._streams, end_us - self._reach_us, self._quota_floor())
+
+    def _quota_floor(self) -> datetime | None:
+        """None if an absence looks back, since skipping the earlier partners of its requests would cause alarms."""
+        outlines = (outline_of(self._engine.index, row.subscription_id) for row in self.rebuilds)
+        if not self._can_hold or any(each is not None and each.is_absence and each.looks_back for each in outlines):
+            return None
+        return completeness.quota_floor(self._store, prefix_in(self._edit.subscription_id))
+
+    def _within_quota(self, stored: _Stored) -> _Stored:
+        """Without the documents whose replies the tenant's quota may have deleted."""
+        if not stored or (floor := self._quota_floor()) is None:
+            return stored
+        since = first_usable_arrival(completeness.complete_since(self._store, self._streams), self._streams, 0, floor)
+        return [each for each in stored if since is None or (each[1].arrival or since) >= since]
 
     def _frontiers_of(self, stored: tuple[int, Document]) -> Frontiers | None:
         """The frontiers for a past document; None for the logged ones. A reply that once counted must count again."""
@@ -470,10 +484,11 @@ class Replay:
                         stored = list(
                             self.samples.without_copies(history.documents_in(connection, step.documents or ()))
                         )
-                    self._join_new([(number, replace(each, arrival=step.advanced_at)) for number, each in stored])
+                    usable = self._within_quota(stored)
+                    self._join_new([(number, replace(each, arrival=step.advanced_at)) for number, each in usable])
                 elif step:
                     queued = join_queue.queued_between(self._store, step[0][0], step[-1][0])
-                    self._join_new([stored for stored in step if (tenant, stored[0]) not in queued])
+                    self._join_new([stored for stored in self._within_quota(step) if (tenant, stored[0]) not in queued])
                 yield
             position = self._position = end
         self._frontiers.prepare([self._engine])

@@ -15,23 +15,27 @@ __all__ = ["first_usable_arrival", "first_usable_arrival_of"]
 
 
 def first_usable_arrival(
-    complete_since: Mapping[str, datetime], streams: Collection[str | None] | None, start_us: int
+    complete_since: Mapping[str, datetime],
+    streams: Collection[str | None] | None,
+    start_us: int,
+    quota_floor: datetime | None,
 ) -> datetime | None:
     """For joins with absences on some streams (None: all), whose windows begin at a time; None if all are usable.
 
     Retention spares these streams while a deadline is open, however overdue. So a request has been settled if it is
-    older than both the windows and the last deleted document.
+    older than both the windows and the last deleted document. Before a `quota_floor`, its reply may be deleted too.
     """
     named = streams or ()
     reads_all = streams is None or None in streams
     deleted = [
         since for name, since in complete_since.items() if name in named or (reads_all and not is_of_notices(name))
     ]
-    return min(max(deleted), from_microseconds(max(start_us, 0))) if deleted else None
+    start = from_microseconds(max(start_us, 0))
+    return min(max(deleted), max(start, quota_floor or start)) if deleted else None
 
 
 def first_usable_arrival_of(
-    index: _core.Index, name: str, complete_since: Mapping[str, datetime], now: datetime
+    index: _core.Index, name: str, complete_since: Mapping[str, datetime], now: datetime, quota_floor: datetime | None
 ) -> datetime | None:
     """As `first_usable_arrival`, for one running join with the joins that publish to it."""
     if not complete_since or (outline := outline_of(index, name)) is None or not outline.is_absence:
@@ -42,4 +46,4 @@ def first_usable_arrival_of(
         chain = add_publishers(index, copies, [name])
     streams = {stream for link in chain if (own := outline_of(index, link)) is not None for stream in own.streams}
     start_us = to_microseconds(now) - sum(reach_us(index, link) for link in chain)
-    return first_usable_arrival(complete_since, streams, start_us)
+    return first_usable_arrival(complete_since, streams, start_us, None if outline.looks_back else quota_floor)

@@ -5,13 +5,16 @@ from __future__ import annotations
 import heapq
 from collections import defaultdict
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
+from sardonyx.model import to_microseconds
 from sardonyx.store import Store, completeness, tables
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.joins.join_windows import JoinWindow
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.maintenance.limits import Limits
@@ -59,6 +62,10 @@ class WindowQuotas:
         for stream in streams:
             self._measure(stream, limits)
         floors = {prefix: floor for prefix, own in needs.items() if (floor := self._floor(own, limits, quotas[prefix]))}
+        for prefix, floor in floors.items():
+            # On a full disk, only retention makes room. The next call has this floor again.
+            with suppress(*DATABASE_ERRORS), self._store.writing() as connection:
+                completeness.raise_to(connection, prefix, to_microseconds(floor))
         shortened = Limits(limits.keep_days, limits.now, [_shortened(join, floors) for join in limits.joins])
         deleted = completeness.complete_since(self._store, streams)
         newest_due: dict[str, datetime] = {}
