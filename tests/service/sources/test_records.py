@@ -106,6 +106,7 @@ def test_equally_named_topics_of_two_clusters_give_their_records_different_names
         names = []
         for runner in service.stages.supervisor.runners:
             await runner.open()
+            await runner._source._follow_topic("id")
             names += [each.name for each in runner._source._batch([Received(None, ONE, None, 0, 7)]).messages]
         assert names == ["t-0-7", "b/t-0-7"]
         await service.close()
@@ -306,3 +307,32 @@ def test_an_uploaded_record_has_the_id_of_its_form_with_the_whole_doctype(client
     first = client.post(url, content=DOCTYPE + ONE, headers=headers).json()
     again, new = client.post(f"{url}?record=situation", content=DOCTYPE + snapshot(0, ONE, TWO), headers=headers).json()
     assert (again["document_id"], again["duplicate"], new["duplicate"]) == (first["document_id"], True, False)
+
+
+@pytest.mark.parametrize("later", ["b", "ba", "cab"])
+def test_a_folder_or_a_topic_keeps_its_names_when_the_sources_change(tmp_path, later):
+    async def names(order):
+        sources = [each for it in order for each in ({"kafka": it, "topic": "t"}, {"folder": tmp_path / it})]
+        clusters = {name: {"bootstrap.servers": ""} for name in order}
+        service = make(tmp_path, kafka=clusters, streams={"s": {"sources": sources}})
+        runners = service.stages.supervisor.runners
+        found = {}
+        for name, topic, folder in zip(order, runners[::2], runners[1::2], strict=True):
+            await topic.open()
+            await topic._source._follow_topic("id")
+            await folder.open()
+            (record,) = topic._source._batch([Received(None, ONE, None, 0, 7)]).messages
+            (file,) = [each async for batch in folder._source.batches() for each in batch.messages]
+            found[name] = (record.name, file.name)
+        await service.close()
+        return found
+
+    for name in "abc":
+        (file := tmp_path / name / "1.xml").parent.mkdir()
+        file.write_bytes(ONE)
+        os.utime(file, (1, 1))
+    before = asyncio.run(names("ab"))
+    after = asyncio.run(names(later))
+    assert before["a"] == ("t-0-7", "1.xml")
+    assert before | after == after | before
+    assert len({each for pair in after.values() for each in pair}) == 2 * len(later)

@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Collection, Generator, Iterable, Ite
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import partial
 from itertools import islice
 from pathlib import Path, PurePath
 from typing import IO, Annotated, Any
@@ -31,6 +32,7 @@ from sardonyx.publishing.intake.policy import FILES
 from sardonyx.publishing.intake.seen_records import SnapshotMembers, SnapshotRecords, root_digest
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.name_prefixes import needs_prefix
 from sardonyx.service.sources.record_notices import record_source, report_skipped
 from sardonyx.system.backoff import Backoff
 from sardonyx.system.folders import below
@@ -153,7 +155,9 @@ class FolderSource(Source):
         self._compares_members = has_events and settings.record is None and not self._has_messages
         if self._compares_members:
             self._seen = SnapshotMembers(own, key, has_events=True)
-        self._prefix = _prefix(settings, context) if has_events else ""
+        self._prefix = ""
+        self._load_prefix = partial(_prefix, settings, context) if has_events else None
+        """None once `_prefix` is known."""
         is_compared = settings.record is not None and settings.skip_repeated_records is not False
         self._compares_files = is_compared and (self._has_messages or not self._compares_by_file)
         """Whether each file needs a batch of its own: it follows the previous file, or the runner compares it."""
@@ -168,6 +172,9 @@ class FolderSource(Source):
 
     async def batches(self) -> AsyncGenerator[MessageBatch]:
         """The files that are new and complete."""
+        if self._load_prefix is not None:
+            self._prefix = await asyncio.to_thread(self._load_prefix)
+            self._load_prefix = None
         known, started, self._fault = self._memory.items, time.monotonic(), None
         found, error = await asyncio.to_thread(self._files)
         new = [file for file in found.values() if not file.has(known.get(file.name, ""))]
@@ -449,14 +456,11 @@ class FolderSource(Source):
 
 
 def _prefix(settings: FolderSettings, context: Context) -> str:
-    """Keeps the files of a stream's further folders apart from equal files in its first folder."""
+    """Keeps the files of a stream's further folders apart from equal files in its first folder. It blocks."""
     stream = context.shared.settings.streams.get(context.stream)
     names = [each.name for each in (stream.sources if stream else ()) if isinstance(each, FolderSettings)]
-    return (
-        f"{fingerprint(os.fsencode(settings.name))[:8]}/"
-        if settings.name in names and names[0] != settings.name
-        else ""
-    )
+    has_prefix = needs_prefix(context, "folder", settings.name, names)
+    return f"{fingerprint(os.fsencode(settings.name))[:8]}/" if has_prefix else ""
 
 
 def _name(path: str, folder: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Literal, Self
 
 from pydantic import Field, model_validator
@@ -11,6 +12,7 @@ from pydantic import Field, model_validator
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.service.connectors.pipeline import check_for_spark
 from sardonyx.service.contracts.sources import Source, SourceSettings
+from sardonyx.service.sources.name_prefixes import needs_prefix
 from sardonyx.store.pipelines import Options
 
 __all__ = ["TopicSettings", "is_topic"]
@@ -89,7 +91,7 @@ class TopicSettings(SourceSettings, frozen=True):
         group = self._group(context.service_id, context.stream)
         skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
         history = f"{self.name} {group}" if skips_history else None
-        topic = TopicSource(context, cluster, self._topics[0], group, history, self._label(context))
+        topic = TopicSource(context, cluster, self._topics[0], group, history, partial(self._label, context))
         if self.runs_on == "spark":
             return SparkTopicSource(context, self.spark_options(context.service_id, context.stream), topic)
         return topic
@@ -99,11 +101,11 @@ class TopicSettings(SourceSettings, frozen=True):
         return Options(self.record, self.skip_repeated_records, self._group(service_id, stream), self.ignore_formatting)
 
     def _label(self, context: Any) -> str:
-        """Keeps its records apart from those of an equally named topic that its stream reads on another cluster."""
+        """Keeps its records apart from those of an equally named topic of its stream on another cluster. It blocks."""
         stream = context.shared.settings.streams.get(context.stream)
         topics = (each for each in (stream.sources if stream else ()) if isinstance(each, TopicSettings))
-        first = next((each.kafka for each in topics if self._topics[0] in each._topics), self.kafka)
-        return "" if first == self.kafka else f"{self.kafka}/"
+        clusters = [each.kafka for each in topics if self._topics[0] in each._topics]
+        return f"{self.kafka}/" if needs_prefix(context, f"topic {self._topics[0]}", self.kafka, clusters) else ""
 
     def _group(self, service_id: str, stream: str) -> str:
         return self.group or f"sardonyx-service-{service_id}-{stream}"

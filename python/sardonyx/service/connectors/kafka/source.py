@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 
 from sardonyx.inputs.messages import NAME, MessageReader
@@ -51,11 +51,17 @@ class TopicSource(KafkaLink):
     """Reads one topic. Records that come again after a crash are duplicates, which the store drops."""
 
     def __init__(
-        self, context: Context, cluster: Cluster, topic: str, group: str, skips_history_as: str | None, label: str = ""
+        self,
+        context: Context,
+        cluster: Cluster,
+        topic: str,
+        group: str,
+        skips_history_as: str | None,
+        label: Callable[[], str] = str,
     ) -> None:
         """With a name it skips the history, but only the first time for that name in this store.
 
-        A `label` precedes the names of its records.
+        The result of `label`, which may block, precedes the names of its records.
         Offsets that are missing later have expired, or the topic is new: skipping would lose records.
         """
         super().__init__(cluster)
@@ -67,7 +73,7 @@ class TopicSource(KafkaLink):
         self._saved: tuple[str, dict[int, int]] | None = None
         self._topic_id: str | None = None
         self._label = label
-        self._prefix = label + topic
+        self._prefix = topic
         """Begins the names of the records of that topic id."""
         self._filtered = context.shared.intake.references.streams.filtered
         self._reader = Reader(self._connection, topic, group, context.shared.clock.now)
@@ -152,7 +158,8 @@ class TopicSource(KafkaLink):
             is_new = await asyncio.to_thread(
                 kafka_offsets.is_recreated, self._store, self._group, self._topic, topic_id
             )
-            self._prefix = self._label + self._topic + (f"~{fingerprint(topic_id)[:8]}" if is_new else "")
+            label = await asyncio.to_thread(self._label)
+            self._prefix = label + self._topic + (f"~{fingerprint(topic_id)[:8]}" if is_new else "")
             self._topic_id = topic_id
 
     def _disconnect(self) -> None:
