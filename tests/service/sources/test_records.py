@@ -336,3 +336,12 @@ def test_a_folder_or_a_topic_keeps_its_names_when_the_sources_change(tmp_path, l
     assert before["a"] == ("t-0-7", "1.xml")
     assert before | after == after | before
     assert len({each for pair in after.values() for each in pair}) == 2 * len(later)
+
+
+@pytest.mark.parametrize("way", SNAPSHOTS)
+def test_an_empty_snapshot_is_told_from_an_error_page_when_both_are_compressed(tmp_path, way):
+    versions = [snapshot(0, ONE), snapshot(1), snapshot(2, ONE), b"<html/>", snapshot(3, ONE)]
+    times = (int.from_bytes(b"<%c/>" % letter, "little") for letter in b"abcde")  # they look like elements
+    payloads = [gzip.compress(each, mtime=time) for each, time in zip(versions, times, strict=True)]
+    notified, _ = deliver(tmp_path, way.split()[0], payloads, record="situation", **SNAPSHOTS[way])
+    assert notified == [[ONE], [], [ONE], [], []]

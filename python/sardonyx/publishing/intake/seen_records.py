@@ -12,13 +12,15 @@ from contextlib import suppress
 from datetime import datetime
 from itertools import islice
 from operator import itemgetter
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from sardonyx._core import is_json
+from sardonyx.inputs.containers import HEAD_BYTES, unpack
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.envelopes import root_name
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
+from sardonyx.settings import Limits
 from sardonyx.store import Store, seen
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.seen import Seen
@@ -70,9 +72,17 @@ def digest_without_formatting(payload: bytes | str, salt: str = "") -> int:
     return _digest(salt.encode(errors="replace") + b"\0" + data)
 
 
-def root_digest(snapshot: bytes | str) -> int:
-    """A hash of the name of the first element. Without records, another name shows an error page or a stray file."""
-    return _digest((root_name(snapshot) or "").encode(errors="replace"))
+def root_digest(snapshot: IO[bytes] | bytes | str, limits: Limits) -> int:
+    """A hash of the name of the first element. Without records, another name shows an error page or a stray file.
+
+    Of an archive, the first member counts. It blocks.
+    """
+    if isinstance(snapshot, str):
+        head: bytes | str = snapshot
+    else:
+        members = unpack(snapshot, limits, lambda *_: None)
+        head = b"" if (first := next(members, None)) is None else first.content.peek(HEAD_BYTES)
+    return _digest((root_name(head) or "").encode(errors="replace"))
 
 
 class RecordSource(NamedTuple):

@@ -46,8 +46,6 @@ _PATIENCE_SECONDS = 60.0
 """So long a file may stay unfinished; then it is published as it is, and becomes a dead letter."""
 _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
-_HEAD = 16_384
-"""So many bytes of a file hold its first element."""
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
 _MOVED = "- -"
@@ -365,7 +363,9 @@ class FolderSource(Source):
                     return  # it is being written again
                 opened.seek(0)
                 root = (
-                    None if self._seen is None or (kept and self._compares_members) else root_digest(opened.read(_HEAD))
+                    None
+                    if self._seen is None or (kept and self._compares_members)
+                    else root_digest(opened, self._reader.limits)
                 )
                 opened.seek(0)
                 whole = Message(None, self._prefix + file.name, since=int(number or 0) if published else 0)

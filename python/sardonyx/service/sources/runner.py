@@ -456,7 +456,8 @@ class Runner:
                     first = files[0]
                 self.health.duplicates += await self._commit(files, batch)
         if snapshot is not None and batch.is_whole_snapshot:
-            await asyncio.to_thread(snapshot.end, root_digest(first.payload or b""))
+            root = await asyncio.to_thread(root_digest, first.payload or b"", self._shared.settings.broker.limits)
+            await asyncio.to_thread(snapshot.end, root)
             await _written(snapshot.save)
 
     async def _commit(self, messages: Sequence[Message | Document], batch: MessageBatch) -> int:

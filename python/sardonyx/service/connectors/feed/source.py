@@ -272,7 +272,7 @@ class FeedSource(Source):
         if contents.is_document or (self._repeats_records and not contents.entries):
             return contents, set()
         if self._record is not None and not contents.entries:
-            root = root_digest(response.payload)
+            root = root_digest(response.payload, self._contents.limits)
             contents.is_error_page = self._snapshots.is_error_page(root, has_records=bool(contents.documents))
         if contents.entries and self._contents.linked_format is None and not self._has_checked_version:
             warn_of_old_prefixes(self._context, *next(iter(contents.entries.values())))
