@@ -345,3 +345,13 @@ def test_an_empty_snapshot_is_told_from_an_error_page_when_both_are_compressed(t
     payloads = [gzip.compress(each, mtime=time) for each, time in zip(versions, times, strict=True)]
     notified, _ = deliver(tmp_path, way.split()[0], payloads, record="situation", **SNAPSHOTS[way])
     assert notified == [[ONE], [], [ONE], [], []]
+
+
+def test_equal_records_of_a_json_file_that_was_empty_are_events(tmp_path):
+    def payloads():
+        (other := tmp_path / "in" / "0.json").write_text(json.dumps({"x": snapshot(0, TWO).decode()}))
+        os.utime(other, (0, 0))
+        yield json.dumps({"x": snapshot(0).decode()}).encode()
+        yield json.dumps({"x": snapshot(1, ONE, ONE).decode()}).encode()
+
+    assert deliver(tmp_path, "folder", payloads(), record="situation", extract="/x")[0] == [[TWO], [ONE, ONE]]

@@ -239,6 +239,8 @@ class SnapshotRecords(SeenRecords):
         if not self._has_records:
             known = seen.find(self._store, self._source, self._part, [_ROOT]).get(_ROOT)
             self._has_fault |= known is None or known.content != root
+            if self._part and not self._is_inherited:  # without a summary, its next version could count as inherited
+                self._unsaved[self._part][_SUMMARY] = self._summary
         if not self._has_fault:
             self._ended[self._part] = self._summary.seen_s
             self._unsaved[self._part][_ROOT] = Seen(root, 0, self._summary.seen_s)
