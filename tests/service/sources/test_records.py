@@ -355,3 +355,9 @@ def test_equal_records_of_a_json_file_that_was_empty_are_events(tmp_path):
         yield json.dumps({"x": snapshot(1, ONE, ONE).decode()}).encode()
 
     assert deliver(tmp_path, "folder", payloads(), record="situation", extract="/x")[0] == [[TWO], [ONE, ONE]]
+
+
+def test_an_empty_polled_list_ends_a_snapshot(tmp_path):
+    full = json.dumps([{"x": snapshot(0, ONE).decode()}]).encode()
+    notified, _ = deliver(tmp_path, "feed", [full, full, b"[]", b"[]", full], record="situation", extract="/x")
+    assert notified == [[ONE], [], [], [], [ONE]]

@@ -245,6 +245,14 @@ class SnapshotRecords(SeenRecords):
             self._ended[self._part] = self._summary.seen_s
             self._unsaved[self._part][_ROOT] = Seen(root, 0, self._summary.seen_s)
 
+    def save_empty_list(self) -> None:
+        """The source has listed no message. Its records have left, if its last list was a complete snapshot."""
+        stored = seen.find(self._store, self._source, "", [_SUMMARY]).get(_SUMMARY)
+        if stored is not None and stored.published_s == stored.seen_s:
+            self.begin("")
+            self._ended[""] = self._summary.seen_s
+            self.save()
+
     def note_faults(self, messages: Sequence[Message | Document]) -> None:
         """Take messages of the snapshot that may never be `compared`."""
         self._has_fault |= any(isinstance(each, Message) and each.fault is not None for each in messages)

@@ -24,7 +24,7 @@ from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, shortened
 from sardonyx.publishing.intake.events import numbered
 from sardonyx.publishing.intake.policy import ENTRIES, FILES
-from sardonyx.publishing.intake.seen_records import digest_without_formatting, root_digest
+from sardonyx.publishing.intake.seen_records import SnapshotRecords, digest_without_formatting, root_digest
 from sardonyx.service.connectors.feed.articles import ENTRY
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
@@ -36,7 +36,7 @@ from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
-from sardonyx.service.sources.record_notices import note_records, report_reformatted, watch
+from sardonyx.service.sources.record_notices import note_records, record_source, report_reformatted, watch
 from sardonyx.service.sources.validators import Validators
 from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.system.backoff import Backoff, retry_after
@@ -140,6 +140,9 @@ class FeedSource(Source):
             has_links=self._contents.linked_format is not None,
         )
         self._snapshots = Snapshots(context)
+        records = record_source(context, ignore_formatting=settings.ignore_formatting)
+        self._listed_records = SnapshotRecords(records, decoder.record_key, has_events=self._has_events)
+        """The records of JSON messages. The runner compares them, but it gets nothing of an empty list."""
         self._losses = Losses(context.reporter)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}
@@ -229,6 +232,8 @@ class FeedSource(Source):
             # The runner compares the records of all messages. Known links are not followed again, and it lacks these.
             is_whole = self._has_events and not any(isinstance(each.content, Link) for each in found.values())
             if is_whole and self._record is not None and not self._repeats_records and self._snapshots.has_changed:
+                if not found:
+                    await self._work(self._listed_records.save_empty_list)
                 unseen = {key: unseen.get(key, 0) for key in found}
             new = []
             for key, since in unseen.items():
