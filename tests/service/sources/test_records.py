@@ -16,12 +16,14 @@ from sardonyx.kafka.records import Received
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
 from sardonyx.service.contracts import Message
+from sardonyx.store.once import digest_of
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
 from tests.service.ids.pushing import push
 from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, forget_summaries, snapshot
 from tests.support import manual
 from tests.support.containers import zipped
+from tests.support.databases import sql
 from tests.support.feeds import reported, serving, stored
 from tests.support.shared_data import DATA, needs_data
 
@@ -361,3 +363,32 @@ def test_an_empty_polled_list_ends_a_snapshot(tmp_path):
     full = json.dumps([{"x": snapshot(0, ONE).decode()}]).encode()
     notified, _ = deliver(tmp_path, "feed", [full, full, b"[]", b"[]", full], record="situation", extract="/x")
     assert notified == [[ONE], [], [], [], [ONE]]
+
+
+async def expire(service):
+    service.clock.move(timedelta(days=40))
+    await service.tidy()
+
+
+def test_the_expired_records_of_a_json_file_do_not_notify_again_after_an_upgrade(tmp_path):
+    def payloads():
+        yield json.dumps({"x": snapshot(0, ONE).decode()}).encode()
+        forget_summaries(tmp_path)
+        sql(tmp_path / "data" / "sardonyx.db", f"UPDATE sardonyx_seen SET part = {digest_of('')}")
+        yield json.dumps({"x": snapshot(1, ONE, TWO).decode()}).encode()
+        yield json.dumps({"x": snapshot(2, ONE, TWO, THREE).decode()}).encode()
+
+    notified, _ = deliver(tmp_path, "folder", payloads(), record="situation", extract="/x", after=expire)
+    assert notified == [[ONE], [TWO], [THREE]]
+
+
+def test_the_forgotten_records_of_unchanged_messages_do_not_notify_again_after_an_upgrade(tmp_path):
+    def payloads():
+        messages = [{"x": snapshot(0, each).decode()} for each in (ONE, TWO, THREE)]
+        yield json.dumps(messages[:1]).encode()
+        sql(tmp_path / "data" / "sardonyx.db", "DELETE FROM sardonyx_seen")
+        yield json.dumps(messages[:2]).encode()
+        yield json.dumps(messages).encode()
+
+    notified, _ = deliver(tmp_path, "feed", payloads(), record="situation", extract="/x", after=expire)
+    assert notified == [[ONE], [TWO], [THREE]]

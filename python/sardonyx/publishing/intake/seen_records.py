@@ -120,7 +120,7 @@ class SeenRecords(ABC):
                 for at, each in enumerate(chunk)
                 if isinstance(each, Message) and each.payload and each.idempotency_key == self._record_key
             }
-            found = seen.find(self._store, self._source, self._part, (digest for _, digest in records.values()))
+            found = self._find([digest for _, digest in records.values()])
             now = self._now()
             for at, each in enumerate(chunk):
                 if at in records:
@@ -128,6 +128,9 @@ class SeenRecords(ABC):
                     yield record, self._is_new(digest, record, found.get(digest), now)
                 else:
                     yield each, True
+
+    def _find(self, digests: Collection[int]) -> dict[int, Seen]:
+        return seen.find(self._store, self._source, self._part, digests)
 
     def _is_new(self, digest: int, record: Message, stored: Seen | None, now: int) -> bool:
         unsaved = self._unsaved[self._part]
@@ -281,6 +284,10 @@ class SnapshotRecords(SeenRecords):
         since, previous_stamp, _ = self._summary if self._has_events else (0, 0, 0)
         key += f" {previous_stamp}" if previous_stamp else ""
         return record._replace(idempotency_key=key, since=since), digest_without_formatting(record.payload or b"", salt)
+
+    def _find(self, digests: Collection[int]) -> dict[int, Seen]:
+        inherited = seen.find(self._store, self._source, "", digests) if self._is_inherited and self._part else {}
+        return inherited | super()._find(digests)
 
     def _seen_s(self, _known: Seen | None, _now: int, /) -> int:
         return self._summary.seen_s

@@ -32,6 +32,8 @@ class Snapshots:
         self._has_events = context.shared.intake.has_events(context.stream)
         self._has_changed = False
         self._root = 0
+        self.has_previous = False
+        """Whether `unseen` has found the row of the previous response. Releases up to 0.7.0 have written none."""
 
     @property
     def has_changed(self) -> bool:
@@ -59,6 +61,7 @@ class Snapshots:
             return {key: 0 for key in keys if key not in remembered}
         present = self._memory.present
         previous = seen.find(self._shared.store, self._source, _PART, [_DIGEST]).get(_DIGEST)
+        self.has_previous = previous is not None
         self._has_changed = previous is None or present.keys() != set(keys) or self._root != previous.published_s
         new = [key for key in keys if key not in present]
         if previous is not None:

@@ -234,6 +234,10 @@ class FeedSource(Source):
             if is_whole and self._record is not None and not self._repeats_records and self._snapshots.has_changed:
                 if not found:
                     await self._work(self._listed_records.save_empty_list)
+                if not self._snapshots.has_previous and (unchanged := [key for key in found if key not in unseen]):
+                    # Releases up to 0.7.0 have forgotten the records of an unchanged message after a week.
+                    old = [Message(found[key].message, f"{name}#{key}") for key in unchanged]
+                    yield MessageBatch(old, policy=FILES, is_backlog=True, is_whole_snapshot=False)
                 unseen = {key: unseen.get(key, 0) for key in found}
             new = []
             for key, since in unseen.items():
