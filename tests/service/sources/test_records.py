@@ -5,6 +5,7 @@ import gzip
 import json
 import os
 import re
+from contextlib import aclosing
 from dataclasses import replace
 from datetime import timedelta
 
@@ -15,6 +16,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.kafka.records import Received
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
+from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.contracts import Message
 from sardonyx.store.once import digest_of
 from tests.service.clock import SimulatedClock
@@ -24,7 +26,7 @@ from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, forg
 from tests.support import manual
 from tests.support.containers import zipped
 from tests.support.databases import sql
-from tests.support.feeds import reported, serving, stored
+from tests.support.feeds import Poller, reported, serving, stored
 from tests.support.shared_data import DATA, needs_data
 
 
@@ -392,3 +394,22 @@ def test_the_forgotten_records_of_unchanged_messages_do_not_notify_again_after_a
 
     notified, _ = deliver(tmp_path, "feed", payloads(), record="situation", extract="/x", after=expire)
     assert notified == [[ONE], [TWO], [THREE]]
+
+
+def test_a_polled_list_without_events_forgets_the_records_that_it_has_long_lacked(tmp_path):
+    async def run():
+        service = make(tmp_path, SimulatedClock(), streams={"s": {"events": False}})
+        counts = []
+        async with serving() as site, aclosing(service.stages.supervisor.shared):
+            poller = Poller(service, "s", FeedSettings(feed=site.url, record="situation", extract="/x"))
+            for day in range(6):
+                records = snapshot(day, ONE, b"<situation day='%d'/>" % day)
+                site.put("/", json.dumps([{"x": records.decode()}]).encode())
+                await poller.look()
+                counts += sql(tmp_path / "data" / "sardonyx.db", "SELECT count(*) FROM sardonyx_seen")
+                service.clock.move(timedelta(days=10))
+        assert len(stored(service)) == 7
+        assert len(set(counts[1:])) == 1
+        await service.close()
+
+    asyncio.run(run())

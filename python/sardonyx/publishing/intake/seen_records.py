@@ -104,6 +104,7 @@ class SeenRecords(ABC):
         self._store, self._source, self._ignores, self._clock, self._on_reformatted = source
         self._record_key = record_key
         self._part = ""
+        self._pruned_s: int | None = None
         self._unsaved: dict[str, dict[int, Seen]] = defaultdict(dict)
         self._reformatted = 0
 
@@ -169,14 +170,19 @@ class SeenRecords(ABC):
         self._unsaved = defaultdict(dict)
         self._reformatted = 0
 
+    def prune(self) -> None:
+        """A record is forgotten after a week of deliveries without it, so that an outage forgets none."""
+        if self._pruned_s is None or abs(self._now() - self._pruned_s) >= _DAY:
+            self._pruned_s = self._now()
+            if (earlier_s := seen.latest(self._store, self._source, self._pruned_s - _DAY)) is not None:
+                seen.forget(self._store, self._source, [""], earlier_s - _KEPT_SECONDS)
+
     def _now(self) -> int:
         return int(self._clock().timestamp())
 
 
 class DeliveredRecords(SeenRecords):
     """For a pushed source. It cannot tell where a snapshot ends, so it compares with all recent messages."""
-
-    _pruned_s: int | None = None
 
     def _identified(self, record: Message) -> tuple[Message, int]:
         return record, digest_without_formatting(record.payload or b"", record.stream or "")
@@ -185,11 +191,8 @@ class DeliveredRecords(SeenRecords):
         return now if known is None or now - known.seen_s >= _DAY else known.seen_s
 
     def save(self) -> int:
-        """A record is forgotten after a week of deliveries without it, so that an outage forgets none."""
-        if self._pruned_s is None or abs(self._now() - self._pruned_s) >= _DAY:
-            self._pruned_s = self._now()
-            if (earlier_s := seen.latest(self._store, self._source, self._pruned_s - _DAY)) is not None:
-                seen.forget(self._store, self._source, [""], earlier_s - _KEPT_SECONDS)
+        """Also `prune`."""
+        self.prune()
         return super().save()
 
 

@@ -459,6 +459,8 @@ class Runner:
             root = await asyncio.to_thread(root_digest, first.payload or b"", self._shared.settings.broker.limits)
             await asyncio.to_thread(snapshot.end, root)
             await _written(snapshot.save)
+        elif snapshot is not None:
+            await _written(snapshot.prune)
 
     async def _commit(self, messages: Sequence[Message | Document], batch: MessageBatch) -> int:
         """Publish messages of a batch; returns the number of duplicates."""
