@@ -27,8 +27,8 @@ _BY_ENDPOINT = (
     "The endpoint {!r} has not received their notifications. They are deleted when it has caught up, or is removed"
 )
 _BY_JOIN = (
-    "They are within the window of the join {!r}, which counts from the start of the pause if the join is paused. "
-    "To keep fewer documents, shorten or resume the join; otherwise raise keep_days"
+    "They are within the window of the join {!r}, which for a paused join counts from the last document before "
+    "the pause. To keep fewer documents, shorten or resume the join; otherwise raise keep_days"
 )
 _BY_MARGIN = (
     "The join {!r} needs them for documents that are late or dated ahead. To keep fewer documents, lower ahead, "
