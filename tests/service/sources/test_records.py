@@ -5,6 +5,7 @@ import gzip
 import json
 import os
 import re
+from contextlib import aclosing
 from dataclasses import replace
 from datetime import timedelta
 
@@ -15,14 +16,17 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.kafka.records import Received
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
+from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.contracts import Message
+from sardonyx.store.once import digest_of
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
 from tests.service.ids.pushing import push
 from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, forget_summaries, snapshot
 from tests.support import manual
 from tests.support.containers import zipped
-from tests.support.feeds import reported, serving, stored
+from tests.support.databases import sql
+from tests.support.feeds import Poller, reported, serving, stored
 from tests.support.shared_data import DATA, needs_data
 
 
@@ -106,6 +110,7 @@ def test_equally_named_topics_of_two_clusters_give_their_records_different_names
         names = []
         for runner in service.stages.supervisor.runners:
             await runner.open()
+            await runner._source._follow_topic("id")
             names += [each.name for each in runner._source._batch([Received(None, ONE, None, 0, 7)]).messages]
         assert names == ["t-0-7", "b/t-0-7"]
         await service.close()
@@ -306,3 +311,105 @@ def test_an_uploaded_record_has_the_id_of_its_form_with_the_whole_doctype(client
     first = client.post(url, content=DOCTYPE + ONE, headers=headers).json()
     again, new = client.post(f"{url}?record=situation", content=DOCTYPE + snapshot(0, ONE, TWO), headers=headers).json()
     assert (again["document_id"], again["duplicate"], new["duplicate"]) == (first["document_id"], True, False)
+
+
+@pytest.mark.parametrize("later", ["b", "ba", "cab"])
+def test_a_folder_or_a_topic_keeps_its_names_when_the_sources_change(tmp_path, later):
+    async def names(order):
+        sources = [each for it in order for each in ({"kafka": it, "topic": "t"}, {"folder": tmp_path / it})]
+        clusters = {name: {"bootstrap.servers": ""} for name in order}
+        service = make(tmp_path, kafka=clusters, streams={"s": {"sources": sources}})
+        runners = service.stages.supervisor.runners
+        found = {}
+        for name, topic, folder in zip(order, runners[::2], runners[1::2], strict=True):
+            await topic.open()
+            await topic._source._follow_topic("id")
+            await folder.open()
+            (record,) = topic._source._batch([Received(None, ONE, None, 0, 7)]).messages
+            (file,) = [each async for batch in folder._source.batches() for each in batch.messages]
+            found[name] = (record.name, file.name)
+        await service.close()
+        return found
+
+    for name in "abc":
+        (file := tmp_path / name / "1.xml").parent.mkdir()
+        file.write_bytes(ONE)
+        os.utime(file, (1, 1))
+    before = asyncio.run(names("ab"))
+    after = asyncio.run(names(later))
+    assert before["a"] == ("t-0-7", "1.xml")
+    assert before | after == after | before
+    assert len({each for pair in after.values() for each in pair}) == 2 * len(later)
+
+
+@pytest.mark.parametrize("way", SNAPSHOTS)
+def test_an_empty_snapshot_is_told_from_an_error_page_when_both_are_compressed(tmp_path, way):
+    versions = [snapshot(0, ONE), snapshot(1), snapshot(2, ONE), b"<html/>", snapshot(3, ONE)]
+    times = (int.from_bytes(b"<%c/>" % letter, "little") for letter in b"abcde")  # they look like elements
+    payloads = [gzip.compress(each, mtime=time) for each, time in zip(versions, times, strict=True)]
+    notified, _ = deliver(tmp_path, way.split()[0], payloads, record="situation", **SNAPSHOTS[way])
+    assert notified == [[ONE], [], [ONE], [], []]
+
+
+def test_equal_records_of_a_json_file_that_was_empty_are_events(tmp_path):
+    def payloads():
+        (other := tmp_path / "in" / "0.json").write_text(json.dumps({"x": snapshot(0, TWO).decode()}))
+        os.utime(other, (0, 0))
+        yield json.dumps({"x": snapshot(0).decode()}).encode()
+        yield json.dumps({"x": snapshot(1, ONE, ONE).decode()}).encode()
+
+    assert deliver(tmp_path, "folder", payloads(), record="situation", extract="/x")[0] == [[TWO], [ONE, ONE]]
+
+
+def test_an_empty_polled_list_ends_a_snapshot(tmp_path):
+    full = json.dumps([{"x": snapshot(0, ONE).decode()}]).encode()
+    notified, _ = deliver(tmp_path, "feed", [full, full, b"[]", b"[]", full], record="situation", extract="/x")
+    assert notified == [[ONE], [], [], [], [ONE]]
+
+
+async def expire(service):
+    service.clock.move(timedelta(days=40))
+    await service.tidy()
+
+
+def test_the_expired_records_of_a_json_file_do_not_notify_again_after_an_upgrade(tmp_path):
+    def payloads():
+        yield json.dumps({"x": snapshot(0, ONE).decode()}).encode()
+        forget_summaries(tmp_path)
+        sql(tmp_path / "data" / "sardonyx.db", f"UPDATE sardonyx_seen SET part = {digest_of('')}")
+        yield json.dumps({"x": snapshot(1, ONE, TWO).decode()}).encode()
+        yield json.dumps({"x": snapshot(2, ONE, TWO, THREE).decode()}).encode()
+
+    notified, _ = deliver(tmp_path, "folder", payloads(), record="situation", extract="/x", after=expire)
+    assert notified == [[ONE], [TWO], [THREE]]
+
+
+def test_the_forgotten_records_of_unchanged_messages_do_not_notify_again_after_an_upgrade(tmp_path):
+    def payloads():
+        messages = [{"x": snapshot(0, each).decode()} for each in (ONE, TWO, THREE)]
+        yield json.dumps(messages[:1]).encode()
+        sql(tmp_path / "data" / "sardonyx.db", "DELETE FROM sardonyx_seen")
+        yield json.dumps(messages[:2]).encode()
+        yield json.dumps(messages).encode()
+
+    notified, _ = deliver(tmp_path, "feed", payloads(), record="situation", extract="/x", after=expire)
+    assert notified == [[ONE], [TWO], [THREE]]
+
+
+def test_a_polled_list_without_events_forgets_the_records_that_it_has_long_lacked(tmp_path):
+    async def run():
+        service = make(tmp_path, SimulatedClock(), streams={"s": {"events": False}})
+        counts = []
+        async with serving() as site, aclosing(service.stages.supervisor.shared):
+            poller = Poller(service, "s", FeedSettings(feed=site.url, record="situation", extract="/x"))
+            for day in range(6):
+                records = snapshot(day, ONE, b"<situation day='%d'/>" % day)
+                site.put("/", json.dumps([{"x": records.decode()}]).encode())
+                await poller.look()
+                counts += sql(tmp_path / "data" / "sardonyx.db", "SELECT count(*) FROM sardonyx_seen")
+                service.clock.move(timedelta(days=10))
+        assert len(stored(service)) == 7
+        assert len(set(counts[1:])) == 1
+        await service.close()
+
+    asyncio.run(run())

@@ -12,13 +12,15 @@ from contextlib import suppress
 from datetime import datetime
 from itertools import islice
 from operator import itemgetter
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from sardonyx._core import is_json
+from sardonyx.inputs.containers import HEAD_BYTES, unpack
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.envelopes import root_name
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
+from sardonyx.settings import Limits
 from sardonyx.store import Store, seen
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.seen import Seen
@@ -70,9 +72,17 @@ def digest_without_formatting(payload: bytes | str, salt: str = "") -> int:
     return _digest(salt.encode(errors="replace") + b"\0" + data)
 
 
-def root_digest(snapshot: bytes | str) -> int:
-    """A hash of the name of the first element. Without records, another name shows an error page or a stray file."""
-    return _digest((root_name(snapshot) or "").encode(errors="replace"))
+def root_digest(snapshot: IO[bytes] | bytes | str, limits: Limits) -> int:
+    """A hash of the name of the first element. Without records, another name shows an error page or a stray file.
+
+    Of an archive, the first member counts. It blocks.
+    """
+    if isinstance(snapshot, str):
+        head: bytes | str = snapshot
+    else:
+        members = unpack(snapshot, limits, lambda *_: None)
+        head = b"" if (first := next(members, None)) is None else first.content.peek(HEAD_BYTES)
+    return _digest((root_name(head) or "").encode(errors="replace"))
 
 
 class RecordSource(NamedTuple):
@@ -94,6 +104,7 @@ class SeenRecords(ABC):
         self._store, self._source, self._ignores, self._clock, self._on_reformatted = source
         self._record_key = record_key
         self._part = ""
+        self._pruned_s: int | None = None
         self._unsaved: dict[str, dict[int, Seen]] = defaultdict(dict)
         self._reformatted = 0
 
@@ -110,7 +121,7 @@ class SeenRecords(ABC):
                 for at, each in enumerate(chunk)
                 if isinstance(each, Message) and each.payload and each.idempotency_key == self._record_key
             }
-            found = seen.find(self._store, self._source, self._part, (digest for _, digest in records.values()))
+            found = self._find([digest for _, digest in records.values()])
             now = self._now()
             for at, each in enumerate(chunk):
                 if at in records:
@@ -118,6 +129,9 @@ class SeenRecords(ABC):
                     yield record, self._is_new(digest, record, found.get(digest), now)
                 else:
                     yield each, True
+
+    def _find(self, digests: Collection[int]) -> dict[int, Seen]:
+        return seen.find(self._store, self._source, self._part, digests)
 
     def _is_new(self, digest: int, record: Message, stored: Seen | None, now: int) -> bool:
         unsaved = self._unsaved[self._part]
@@ -156,14 +170,19 @@ class SeenRecords(ABC):
         self._unsaved = defaultdict(dict)
         self._reformatted = 0
 
+    def prune(self) -> None:
+        """A record is forgotten after a week of deliveries without it, so that an outage forgets none."""
+        if self._pruned_s is None or abs(self._now() - self._pruned_s) >= _DAY:
+            self._pruned_s = self._now()
+            if (earlier_s := seen.latest(self._store, self._source, self._pruned_s - _DAY)) is not None:
+                seen.forget(self._store, self._source, [""], earlier_s - _KEPT_SECONDS)
+
     def _now(self) -> int:
         return int(self._clock().timestamp())
 
 
 class DeliveredRecords(SeenRecords):
     """For a pushed source. It cannot tell where a snapshot ends, so it compares with all recent messages."""
-
-    _pruned_s: int | None = None
 
     def _identified(self, record: Message) -> tuple[Message, int]:
         return record, digest_without_formatting(record.payload or b"", record.stream or "")
@@ -172,11 +191,8 @@ class DeliveredRecords(SeenRecords):
         return now if known is None or now - known.seen_s >= _DAY else known.seen_s
 
     def save(self) -> int:
-        """A record is forgotten after a week of deliveries without it, so that an outage forgets none."""
-        if self._pruned_s is None or abs(self._now() - self._pruned_s) >= _DAY:
-            self._pruned_s = self._now()
-            if (earlier_s := seen.latest(self._store, self._source, self._pruned_s - _DAY)) is not None:
-                seen.forget(self._store, self._source, [""], earlier_s - _KEPT_SECONDS)
+        """Also `prune`."""
+        self.prune()
         return super().save()
 
 
@@ -229,9 +245,19 @@ class SnapshotRecords(SeenRecords):
         if not self._has_records:
             known = seen.find(self._store, self._source, self._part, [_ROOT]).get(_ROOT)
             self._has_fault |= known is None or known.content != root
+            if self._part and not self._is_inherited:  # without a summary, its next version could count as inherited
+                self._unsaved[self._part][_SUMMARY] = self._summary
         if not self._has_fault:
             self._ended[self._part] = self._summary.seen_s
             self._unsaved[self._part][_ROOT] = Seen(root, 0, self._summary.seen_s)
+
+    def save_empty_list(self) -> None:
+        """The source has listed no message. Its records have left, if its last list was a complete snapshot."""
+        stored = seen.find(self._store, self._source, "", [_SUMMARY]).get(_SUMMARY)
+        if stored is not None and stored.published_s == stored.seen_s:
+            self.begin("")
+            self._ended[""] = self._summary.seen_s
+            self.save()
 
     def note_faults(self, messages: Sequence[Message | Document]) -> None:
         """Take messages of the snapshot that may never be `compared`."""
@@ -261,6 +287,10 @@ class SnapshotRecords(SeenRecords):
         since, previous_stamp, _ = self._summary if self._has_events else (0, 0, 0)
         key += f" {previous_stamp}" if previous_stamp else ""
         return record._replace(idempotency_key=key, since=since), digest_without_formatting(record.payload or b"", salt)
+
+    def _find(self, digests: Collection[int]) -> dict[int, Seen]:
+        inherited = seen.find(self._store, self._source, "", digests) if self._is_inherited and self._part else {}
+        return inherited | super()._find(digests)
 
     def _seen_s(self, _known: Seen | None, _now: int, /) -> int:
         return self._summary.seen_s

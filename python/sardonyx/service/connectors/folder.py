@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Collection, Generator, Iterable, Ite
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import partial
 from itertools import islice
 from pathlib import Path, PurePath
 from typing import IO, Annotated, Any
@@ -31,6 +32,7 @@ from sardonyx.publishing.intake.policy import FILES
 from sardonyx.publishing.intake.seen_records import SnapshotMembers, SnapshotRecords, root_digest
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.name_prefixes import needs_prefix
 from sardonyx.service.sources.record_notices import record_source, report_skipped
 from sardonyx.system.backoff import Backoff
 from sardonyx.system.folders import below
@@ -44,8 +46,6 @@ _PATIENCE_SECONDS = 60.0
 """So long a file may stay unfinished; then it is published as it is, and becomes a dead letter."""
 _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
-_HEAD = 16_384
-"""So many bytes of a file hold its first element."""
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
 _MOVED = "- -"
@@ -153,7 +153,9 @@ class FolderSource(Source):
         self._compares_members = has_events and settings.record is None and not self._has_messages
         if self._compares_members:
             self._seen = SnapshotMembers(own, key, has_events=True)
-        self._prefix = _prefix(settings, context) if has_events else ""
+        self._prefix = ""
+        self._load_prefix = partial(_prefix, settings, context) if has_events else None
+        """None once `_prefix` is known."""
         is_compared = settings.record is not None and settings.skip_repeated_records is not False
         self._compares_files = is_compared and (self._has_messages or not self._compares_by_file)
         """Whether each file needs a batch of its own: it follows the previous file, or the runner compares it."""
@@ -168,6 +170,9 @@ class FolderSource(Source):
 
     async def batches(self) -> AsyncGenerator[MessageBatch]:
         """The files that are new and complete."""
+        if self._load_prefix is not None:
+            self._prefix = await asyncio.to_thread(self._load_prefix)
+            self._load_prefix = None
         known, started, self._fault = self._memory.items, time.monotonic(), None
         found, error = await asyncio.to_thread(self._files)
         new = [file for file in found.values() if not file.has(known.get(file.name, ""))]
@@ -358,7 +363,9 @@ class FolderSource(Source):
                     return  # it is being written again
                 opened.seek(0)
                 root = (
-                    None if self._seen is None or (kept and self._compares_members) else root_digest(opened.read(_HEAD))
+                    None
+                    if self._seen is None or (kept and self._compares_members)
+                    else root_digest(opened, self._reader.limits)
                 )
                 opened.seek(0)
                 whole = Message(None, self._prefix + file.name, since=int(number or 0) if published else 0)
@@ -449,14 +456,11 @@ class FolderSource(Source):
 
 
 def _prefix(settings: FolderSettings, context: Context) -> str:
-    """Keeps the files of a stream's further folders apart from equal files in its first folder."""
+    """Keeps the files of a stream's further folders apart from equal files in its first folder. It blocks."""
     stream = context.shared.settings.streams.get(context.stream)
     names = [each.name for each in (stream.sources if stream else ()) if isinstance(each, FolderSettings)]
-    return (
-        f"{fingerprint(os.fsencode(settings.name))[:8]}/"
-        if settings.name in names and names[0] != settings.name
-        else ""
-    )
+    has_prefix = needs_prefix(context, "folder", settings.name, names)
+    return f"{fingerprint(os.fsencode(settings.name))[:8]}/" if has_prefix else ""
 
 
 def _name(path: str, folder: str) -> str:
