@@ -12,7 +12,6 @@ import sqlalchemy as sa
 
 from sardonyx import Broker, Document, _core
 from sardonyx.inputs.columns import DocumentColumns
-from sardonyx.notification_ids import notification_id
 from sardonyx.publishing.intake.columns import identified
 from sardonyx.service.api import uploads
 from sardonyx.service.api.lines import read_columns
@@ -100,7 +99,8 @@ def stored(site):
         ]
         rows.append(sorted(connection.scalars(sa.select(tables.waiting_document.c.document))))
     if site.service.stages.joins.status.has_joins:  # objects then store the ids that readers would compute
-        rows[1] = [(*row[:-1], row.notification_id or notification_id(*row[1:3])) for row in rows[1]]
+        streams, ids = {row.number: row.stream for row in rows[0]}, site.service.store.notification_ids
+        rows[1] = [(*row[:-1], row.notification_id or ids.make(*row[1:3], streams[row.document])) for row in rows[1]]
     counted = r"^sardonyx_(?:documents|notifications)_total.*"
     return rows, sorted(re.findall(counted, site.operator.get("/metrics"), re.MULTILINE))
 
