@@ -133,7 +133,7 @@ def test_every_test_of_a_named_field_registers_and_allows_a_missing_value():
 
 
 def test_the_form_says_what_counts_and_what_is_left_out(site):
-    operator = site.start(streams={"in": {"profile": "ubl", "clock": "arrival"}})
+    operator = site.start(streams={"in": {"profile": "ubl", "clock": "arrival", "unwrap": False}})
     user = site.tenant("acme", ["in"])
     total = {"summand": "$Amount", "key": "$Supplier", "threshold": "5000"}
     assert "Type the currency" in Form(user, "/alerts/new?kind=total&stream=in").send(**total).text()

@@ -243,7 +243,7 @@
   late: [c]
 
 - name: join-repetition
-  rule: A document of a stream, id and timestamp seen already is counted and changes nothing.
+  rule: A document of a stream, id, timestamp and content seen already is counted and changes nothing.
   lateness: "10"
   subscriptions:
     q: S//a->x[k->v] JOIN{v = w, 10} S//b->y[k->w]
@@ -257,7 +257,7 @@
     - {id: b, at: "2", stream: T, xml: <b><k>1</k></b>}
   notifications:
     q: [[a, b], [a, b]]
-  repetitions: "3"
+  repetitions: "2"
 
 - name: join-repetition-in-a-batch
   rule: A document that comes twice in one batch joins once.

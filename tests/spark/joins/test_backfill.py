@@ -22,6 +22,7 @@ import sardonyx
 from sardonyx import BrokerSettings, Document
 from sardonyx.broker import open_broker
 from sardonyx.cli import codes, main
+from tests.spark.spark_support import in_folder
 
 SUBSCRIPTIONS = Path(sardonyx.__file__).parent / "demo" / "subscriptions.yaml"
 TIMESTAMPS = {"alerts": "/*/Who/Date"}
@@ -53,7 +54,7 @@ def backfill(alerts_folder: Path, folder: Path, run, **settings) -> None:
 
     broker, _ = open_broker(SUBSCRIPTIONS, BrokerSettings(joins={"timestamps": TIMESTAMPS}))
     in_order = sorted(alerts, key=lambda name: etree.fromstring(alerts[name]).findtext("Who/Date"))
-    report = broker.publish_many(Document(name, alerts[name], "alerts") for name in in_order)
+    report = broker.publish_many(in_folder(folder / "in", Document(name, alerts[name], "alerts")) for name in in_order)
     rows = pq.read_table(folder / "out").to_pylist()
     assert not report.dead_letters
     assert Counter(tuple(row[name] for name in COLUMNS) for row in rows) == Counter(
