@@ -331,7 +331,7 @@ def test_retention_keeps_the_documents_since_the_last_snapshot_if_the_next_one_f
     rig.publish(ship(1, 5))
     with monkeypatch.context() as patch:
         patch.setattr(JoinMemory, "_save", fail)
-        patch.setattr(rig.service._maintenance, "_windows", lambda _now: [])  # the window would spare all three
+        patch.setattr(rig.service._maintenance._join_windows, "read", lambda *_: [])  # the window would spare all three
         rig.run(rig.service._maintenance._delete_old(rig.clock.now() + timedelta(days=2), 60))
     assert [document.document_id for document in rig.service.documents()] == ["s1"]
     rig.crash()
