@@ -322,7 +322,7 @@ def test_a_checkpoint_that_only_a_kafka_writer_has_named_is_new(tmp_path):
 def test_the_server_of_spark_connect_upgrades_a_checkpoint_that_the_client_cannot_see(tmp_path, monkeypatch):
     monkeypatch.setattr(each_batch, "uses_connect", lambda: True)
     monkeypatch.setattr(OwnReaders, "check", lambda *_, **__: None)
-    monkeypatch.setattr("sardonyx.spark.streams.handlers.check_readers", lambda *_, **__: None)
+    monkeypatch.setattr("sardonyx.spark.streams.handlers.check_readers", lambda *_, **__: True)
     (tmp_path / "s.txt").write_text("/a")
     columns = {"payload": "payload", "document_id": "id"}
     each = match_each_batch(tmp_path / "s.txt", tmp_path / "checkpoint", print, write_joined=print, **columns)

@@ -1,6 +1,6 @@
 """Scenarios of joins played: by the definition, and by a broker in several ways, with outcomes that can be compared."""
 
-from collections import Counter
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -190,7 +190,7 @@ def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = Fal
         elif action.messages:
             documents = [document(message) for message in action.messages]
             if shuffled and scenario.together:
-                random.shuffle(documents)
+                documents = in_random_order(documents, random)
             answers = published(broker, documents, scenario.together, random)
         for report in answers:
             for letter in report.dead_letters:
@@ -214,6 +214,16 @@ def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = Fal
     outcome.ids = [one.notification_id for told in reports for one in told]
     outcome.told = [Counter(signature(one, known) for one in told) for told in reports]
     return outcome
+
+
+def in_random_order(documents: Sequence[Document], random: Random) -> list[Document]:
+    """An original stays before its revisions, since their notification ids depend on that order."""
+    identities = [(each.stream, each.document_id, each.timestamp) for each in documents]
+    waiting = defaultdict(deque)
+    for identity, each in zip(identities, documents, strict=True):
+        waiting[identity].append(each)
+    random.shuffle(identities)
+    return [waiting[identity].popleft() for identity in identities]
 
 
 def fault(scenario: Scenario, told: Outcome, play: Callable[[Scenario], Outcome]) -> str | None:
