@@ -17,10 +17,10 @@ import sqlalchemy as sa
 
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import MATCHING, TABLES, TEMPORARY_TABLES, Table
-from sardonyx.store import Store
 from sardonyx.store.changes import Changes, read_changes
 from sardonyx.store.db import bulk, engines, sessions, wal
 from sardonyx.store.db.catalog import Catalog, Component
+from sardonyx.store.db.database import Database
 from sardonyx.store.db.namespace import Lock, Namespace
 
 __all__ = ["BorrowedConnection", "Busy", "Connection", "Reader", "connected"]
@@ -74,7 +74,7 @@ class Reader(ABC):
         rows = self.execute("SELECT version, paths, removed FROM matching_state")
         return rows[0] if rows else (0, 0, 0)
 
-    def stored_version(self, store: Store) -> int:
+    def stored_version(self, store: Database) -> int:
         """The version of the store."""
         return int(self.execute("SELECT version FROM store")[0][0]) if self.has_store else store.version
 
@@ -99,9 +99,9 @@ class Connection(Reader):
     def append(self, name: str, rows: pa.Table) -> None:
         """Add rows to a lasting table."""
 
-    def changes(self, store: Store, since: int) -> AbstractContextManager[Changes]:
+    def changes(self, store: Database, since: int) -> AbstractContextManager[Changes]:
         """The changes of the store's subscriptions after a version."""
-        return store.changes(since)
+        return _committed_changes(store, since)
 
     def missing_tables(self) -> set[str]:
         """The lasting tables that do not exist yet. Raises `SettingsError` if the user has one of their names."""
@@ -208,7 +208,7 @@ class SqliteConnection(_StoredConnection):
     end_of_keyed = " WITHOUT ROWID"
     insert = "INSERT OR IGNORE INTO"
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Database) -> None:
         super().__init__(engines.private_connection(store.engine), Catalog("sqlite", self.execute, Namespace()))
         self._engine = store.engine
 
@@ -280,7 +280,7 @@ class PostgresqlConnection(_StoredConnection):
     empty = "TRUNCATE"
     temporary_schema = "pg_temp"
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Database) -> None:
         self._engine, self._is_closed = store.engine, False
         raw, namespace = engines.private_connection(store.engine), store.namespace
         super().__init__(raw, Catalog("postgresql", self.execute, namespace))
@@ -336,7 +336,7 @@ class BorrowedConnection(PostgresqlConnection):
 
     keeps_temporary_tables = False
 
-    def __init__(self, store: Store, connection: sa.Connection) -> None:
+    def __init__(self, store: Database, connection: sa.Connection) -> None:
         catalog = Catalog("postgresql", self.execute, store.namespace)
         _StoredConnection.__init__(self, connection.connection.driver_connection, catalog)
         self._borrowed = connection
@@ -346,7 +346,7 @@ class BorrowedConnection(PostgresqlConnection):
         cursor = self._raw.execute(statement)
         return cursor.fetchall() if cursor.description else []
 
-    def changes(self, store: Store, since: int) -> AbstractContextManager[Changes]:  # noqa: ARG002
+    def changes(self, store: Database, since: int) -> AbstractContextManager[Changes]:  # noqa: ARG002
         """As the open transaction sees them. It has locked the store's version, so nobody else changes them."""
         return read_changes(self._borrowed, since)
 
@@ -362,8 +362,14 @@ class BorrowedConnection(PostgresqlConnection):
             raise Busy(str(error)) from error
 
 
-def connected(store: Store) -> Connection:
+def connected(store: Database) -> Connection:
     """A connection of its own to the database of a store."""
     if store.engine.dialect.name == "sqlite":
         return SqliteConnection(store)
     return PostgresqlConnection(store)
+
+
+@contextmanager
+def _committed_changes(store: Database, since: int) -> Iterator[Changes]:
+    with store.reading() as connection, read_changes(connection, since) as changes:
+        yield changes

@@ -19,7 +19,8 @@ from sardonyx.relational import embedded
 from sardonyx.relational.databases import BorrowedConnection, Busy, Connection, connected
 from sardonyx.relational.filters import Integers, filters_of
 from sardonyx.relational.tables import CONDITIONS, DELAYED, RANGES, TABLES
-from sardonyx.store import Store
+from sardonyx.store.db.database import Database
+from sardonyx.store.tables import subscription
 from sardonyx.subscriptions.lookups import FUNCTION, rows_with_lookups, weakened
 
 __all__ = ["MatchingTables", "update", "updating"]
@@ -39,7 +40,7 @@ _log = logging.getLogger("sardonyx")
 class MatchingTables:
     """Applies the changes of a store to the tables of matching, each time in one transaction."""
 
-    def __init__(self, store: Store, connection: Connection) -> None:
+    def __init__(self, store: Database, connection: Connection) -> None:
         self._store = store
         self._connection = connection
         self._updating = threading.Lock()
@@ -148,7 +149,7 @@ class MatchingTables:
             self._write_state(changes.version, paths, removed)
             (conditions,) = run("SELECT coalesce(max(condition), 0) FROM condition")[0]
             # It reads all filters, so that it has to be worth it.
-            if removed > max(_UNUSED, conditions // 2) and removed > len(self._store) // 4:
+            if removed > max(_UNUSED, conditions // 2) and removed > _subscription_count(self._store) // 4:
                 self._remove_unused()
             if self._is_embedded:
                 embedded.follow_paths(self._connection, patience)
@@ -240,7 +241,12 @@ def _decomposed(table: pa.Table) -> _core.Decomposition:
     return parts
 
 
-def update(store: Store, on_progress: Callable[[int], None] | None = None, *, patience: float = 3600) -> int:
+def _subscription_count(store: Database) -> int:
+    with store.reading() as connection:
+        return connection.scalar(sa.select(sa.func.count()).select_from(subscription)) or 0
+
+
+def update(store: Database, on_progress: Callable[[int], None] | None = None, *, patience: float = 3600) -> int:
     """Bring the tables of matching in a store's own database up to date; returns the version of the store.
 
     With in-database matching, call it after you change the table `subscription` in SQL. It also matches the changed
@@ -260,7 +266,7 @@ def update(store: Store, on_progress: Callable[[int], None] | None = None, *, pa
 
 
 @contextmanager
-def updating(store: Store) -> Iterator[Callable[[sa.Connection], None]]:
+def updating(store: Database) -> Iterator[Callable[[sa.Connection], None]]:
     """A function that updates in-database matching at the end of a transaction that has changed subscriptions."""
     added = 0
 

@@ -38,7 +38,7 @@ from tests.service.conftest import Open, client_of, listening, make
 def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Publishers take turns with deleting, and write more in each turn than is usually deleted."""
     monkeypatch.setattr(batches, "_DELETED_AT_A_TIME", 10)
-    delete, left = retention._delete_documents, list[int]()
+    delete, left = batches.Batches.delete_documents, list[int]()
     with Store(tmp_path / "store.db") as store:
         broker = store.broker()
 
@@ -54,7 +54,7 @@ def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, mon
                 left.append(publish(40))
             return gaps
 
-        monkeypatch.setattr(retention, "_delete_documents", delete_in_turn)
+        monkeypatch.setattr(batches.Batches, "delete_documents", delete_in_turn)
         publish(300)
         retention.delete_old(store, {"s": 1}, datetime.now(UTC) + timedelta(days=2), {})
     assert left[-1] < 100
