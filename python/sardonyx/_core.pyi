@@ -782,6 +782,7 @@ def join_in_step(
     size_limit: int,
     follow_up_limit: int,
     time_forms: Any | None = None,
+    places: Sequence[int] | None = None,
 ) -> tuple[int, dict[int, dict[str, Any]]]:
     """`JoinState.publish` for several states; `readers` has for each document the places of the states that get it.
 
@@ -831,6 +832,7 @@ class JoinState:
         undated: Any = ...,
         matching: tuple[str, int, Index | None] | None = None,
         time_forms: Any | None = None,
+        places: Sequence[int] | None = None,
     ) -> dict[str, Any]:
         """Join documents, each as a batch of its own or all together.
 

@@ -123,7 +123,8 @@ class _Report:
     """Collects the `PublishReport` of one call, as `BatchTables` does its tables."""
 
     def __init__(self, ids: NotificationIds) -> None:
-        self._ids, self._repetitions = ids, 0
+        self.ids = ids
+        self._repetitions = 0
         self._notifications: list[Notification] = []
         self._derived: list[Document] = []
         self.letters: list[DeadLetter] = []
@@ -143,7 +144,7 @@ class _Report:
         self._doubted = len(self._notifications)
 
     def add_matches(self, report: MatchReport, documents: Sequence[Document]) -> None:
-        self._notifications += report._notifications_of(documents, self._ids)
+        self._notifications += report._notifications_of(documents, self.ids)
         self.letters += report.dead_letters([document.document_id for document in documents])
 
     def add_tables(
@@ -389,8 +390,8 @@ class Batches:
                 found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
             return
         if hold is not None and not is_last:
-            hold.hold(chunk)
-        arrived = self._clock.checked(self._reception.receive(chunk, now))
+            hold.hold()
+        arrived = self._clock.checked(self._reception.receive(chunk, now))._replace(places=found.ids.places(chunk))
         output = self._join(arrived, together, threads, shares, routes)
         if hold is not None and hold.has_yielded and "late_document" in output.errors["kind"].to_pylist():
             found.doubt_deadlines()

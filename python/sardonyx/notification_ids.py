@@ -16,6 +16,7 @@ import hashlib
 import os
 import struct
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any, Literal, NamedTuple, Protocol, cast, get_args
 
 import pyarrow as pa
@@ -74,6 +75,17 @@ class _Document(Protocol):
     def named_after(self) -> tuple[str, str] | None: ...
 
 
+def place_of(document: _Document) -> int | None:
+    """A positive 63-bit hash of the path of the file that a document's id is made from; None for a stated id."""
+    named_after = document.named_after
+    return _path_hash(named_after[1]) if named_after and document.document_id.startswith(named_after[0]) else None
+
+
+@lru_cache(16)
+def _path_hash(path: str) -> int:
+    return int.from_bytes(hashlib.blake2b(path.encode("utf-8", "surrogatepass"), digest_size=8).digest()) >> 1 | 1
+
+
 class NotificationIds:
     """Makes ids by a rule. Thread-safe.
 
@@ -100,6 +112,12 @@ class NotificationIds:
         payload = document.payload or b""
         content = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else payload
         return place + name[len(file_name) :] + _SEPARATOR + hashlib.blake2b(content, digest_size=16).hexdigest()
+
+    def places(self, documents: Sequence[_Document]) -> list[int] | None:
+        """The `place_of` each document, or 0. None if there is no place, or if the rule ignores files."""
+        if self.rule != "with_stream" or not any(each.named_after for each in documents):
+            return None
+        return [place_of(each) or 0 for each in documents]
 
     def identities(self, documents: pa.RecordBatch, rows: pa.Array) -> pa.Array:
         """Like `identity`, from the columns `document_id` and `payload`. Only the given `rows` are valid."""

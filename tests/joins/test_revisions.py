@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from sardonyx import Broker, Document, JoinSettings, Subscription
+from sardonyx import Broker, Document, JoinSettings, Subscription, read_documents
 
 START = datetime(2026, 5, 1, tzinfo=UTC)
 SHIPPED = "/order[@id->a] FOLLOWED BY{a = b, 1 h} /shipment[@id->b]"
@@ -73,6 +73,24 @@ def test_two_payments_with_one_id_and_second_add_up():
     (total,) = broker.advance(START + timedelta(days=2))
     assert [each.repetitions for each in reports] == [0, 0, 1, 1]
     assert (total.documents, "130" in total.result) == (("card", "card"), True)
+
+
+def test_equal_files_of_one_name_in_two_folders_are_two_documents(tmp_path):
+    def read(folder, seconds=0):
+        (tmp_path / folder).mkdir(exist_ok=True)
+        (tmp_path / folder / "order.xml").write_text("<order id='7' n='0'/>")
+        (found,) = read_documents(tmp_path / folder / "order.xml")
+        return replace(found, timestamp=START + timedelta(seconds=seconds))
+
+    broker = joining(REPEATED)
+    reports = [broker.publish(read(folder)) for folder in ("north", "south", "north", "south")]
+    assert [each.repetitions for each in reports] == [0, 0, 1, 1]
+    assert {each.documents for each in reports[1]} == {("order.xml", "order.xml")}
+    assert len(broker.publish(read("west", 5))) == 2 * len(reports[1])
+
+    broker = joining(REPEATED)
+    broker.publish(document("order.xml", "order", 0))
+    assert broker.publish(read("north")).repetitions == 1
 
 
 def test_a_revision_gets_a_new_notification_id_and_the_original_keeps_its_own():

@@ -2,6 +2,7 @@
 
 import weakref
 from collections import Counter
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from random import Random
 
@@ -9,7 +10,6 @@ import pyarrow as pa
 import pytest
 
 from sardonyx import Broker, BrokerSettings, DeadLetter, Document, document_batches
-from sardonyx.joins import iterator_holds
 
 NINE = datetime(2026, 5, 4, 9, tzinfo=UTC)
 PAIR = "/order[@id->a] FOLLOWED BY{a = b, 1 h} /ship[@id->b]"
@@ -83,9 +83,9 @@ def test_sorted_input_that_exceeds_the_state_loses_nothing(container, queries, c
     assert not caplog.messages
 
 
-def test_a_long_sorted_generator_keeps_the_state_small(monkeypatch):
-    monkeypatch.setattr(iterator_holds, "_SORTED_BYTES", 20_000)
-    broker = joining()
+@pytest.mark.parametrize(("together", "state_bytes"), [(None, 100_000), (False, 2**30)])
+def test_a_long_sorted_generator_can_keep_the_state_small(together, state_bytes):
+    broker = joining(state_bytes=state_bytes)
     sizes = []
 
     def measured():
@@ -93,17 +93,20 @@ def test_a_long_sorted_generator_keeps_the_state_small(monkeypatch):
             sizes.append(broker.stats()["join_state_documents"])
             yield document
 
-    assert outcome(broker.publish_many(measured())) == expected(2000)
+    assert outcome(broker.publish_many(measured(), together=together)) == expected(2000)
     assert max(sizes) < 200
 
 
-def test_disorder_lets_the_hold_use_the_state(monkeypatch):
-    monkeypatch.setattr(iterator_holds, "_SORTED_BYTES", 20_000)
-    assert outcome(joining().publish_many(iter(ORDERS["shuffled"](events(500))))) == expected(500)
+def test_two_sorted_logs_may_follow_one_another():
+    first = list(events(2000))
+    second = [
+        replace(each, document_id=f"b{each.document_id}", payload=each.payload.replace('id="', 'id="b'))
+        for each in first
+    ]
+    assert outcome(joining().publish_many(iter(first + second))) == expected(4000)
 
 
-def test_requests_may_come_before_all_replies(monkeypatch):
-    monkeypatch.setattr(iterator_holds, "_SORTED_BYTES", 20_000)
+def test_requests_may_come_before_all_replies():
     orders_first = sorted(events(500), key=lambda each: each.document_id[0])
     assert outcome(joining().publish_many(iter(orders_first))) == expected(500)
 
@@ -116,10 +119,9 @@ def test_held_deadlines_fire_although_the_last_part_joins_nothing(last):
     assert outcome(joining().publish_many(iter(documents))) == whole
 
 
-def test_absences_are_marked_if_their_replies_come_after_the_hold_has_yielded(monkeypatch):
-    monkeypatch.setattr(iterator_holds, "_UNPAIRED_BYTES", 20_000)
+def test_absences_are_marked_if_their_replies_come_after_the_hold_has_yielded():
     orders_first = sorted(events(500), key=lambda each: each.document_id[0])
-    report = joining().publish_many(iter(orders_first))
+    report = joining(state_bytes=100_000).publish_many(iter(orders_first))
     false_alarms = [each for each in report if each.kind == "absence" and not each.document_id.endswith("0")]
     assert {each.uncertainty for each in false_alarms} == {"unread_input"}
     assert {letter.kind for letter in report.dead_letters} == {"late_document"}

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from sardonyx import Broker, BrokerSettings, Document, Limits
+from sardonyx import Broker, BrokerSettings, Document, Limits, read_documents
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, population
 from sardonyx.store import SavedIndex, Store
@@ -106,6 +106,38 @@ def test_other_content_under_an_id_is_a_revision(store: Store) -> None:
     logged = [each for _, each in store.notifications()]
     assert [each.document_id.partition("#")[:2] for each in logged] == [("1", ""), ("1", "#"), ("1", "#")]
     assert len({each.notification_id for each in logged}) == 3
+
+
+@pytest.mark.parametrize("is_one_call", [False, True])
+def test_equal_records_of_two_files_with_one_name_are_two_documents(store, tmp_path, is_one_call):
+    store.register_many([("all", "/*")])
+    files = [tmp_path / day / "sales.xml" for day in ("mon", "tue")]
+    for file in files:
+        file.parent.mkdir()
+        file.write_text("<sales>" + "<sale/>" * 8 + "</sales>")
+    calls = [list(read_documents(file, record="sale")) for file in files]
+    calls = [calls[0] + calls[1]] if is_one_call else calls
+    for new, repeated in ((16, 0), (0, 16)):
+        reports = [store.publish(each, store.broker()) for each in calls]
+        assert (sum(map(len, reports)), sum(each.repetitions for each in reports)) == (new, repeated)
+    assert len({each.notification_id for _, each in store.notifications()}) == 16
+
+
+def test_a_file_repeats_a_document_with_a_stated_id_or_name(store, tmp_path):
+    store.register_many([("all", "/*")])
+    files = [tmp_path / "a.xml", tmp_path / "b.xml"]
+    for file in files:
+        file.write_text("<sale/>")
+    assert len(store.publish([Document("a.xml", "<sale/>")], store.broker())) == 1
+    assert store.publish(read_documents(files[0]), store.broker()).repetitions == 1
+    assert [len(store.publish(read_documents(file, name="sale"), store.broker())) for file in files] == [1, 0]
+
+
+def test_a_join_over_files_needs_their_time(store, tmp_path):
+    store.register_many([("twice", "/sale[@n->a] JOIN{a = b, 1 h} /sale[@n->b]", "xscl")])
+    (tmp_path / "sale.xml").write_text("<sale n='1'/>")
+    with pytest.raises(SettingsError, match="comes from a file"):
+        store.publish(read_documents(tmp_path / "sale.xml"), store.broker())
 
 
 def test_documents_without_an_id(store: Store) -> None:

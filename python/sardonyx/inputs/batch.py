@@ -139,7 +139,8 @@ class DocumentList(list[Document], DocumentBatch):
 
 
 def _with_arrival(document: Document, arrival: datetime) -> Document:
-    if type(document) is Document:  # `replace` takes three times as long
+    # `replace` takes three times as long.
+    if type(document) is Document and document.named_after is None and document.modified is None:
         return Document(document.document_id, document.payload, document.stream, document.timestamp, arrival=arrival)
     return replace(document, arrival=arrival)
 

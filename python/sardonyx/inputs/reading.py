@@ -53,7 +53,8 @@ def read_documents(
 
     In a folder, a pattern or a list, an id begins with the file's path. For a single file it begins with `name`, by
     default the file's name without its folder, else `-`. Then follow `!/path` for a member of an archive, and `#0`,
-    `#1` and so on for records. Two files of one name, or a file that was replaced, give different notification ids.
+    `#1` and so on for records. A file that was replaced gives new notification ids, and so does a file of the
+    same name in another folder, unless you give both the same `name`.
 
     What is missing, cannot be read or exceeds `limits` is a `DeadLetter`; matching checks well-formedness. `on_skip`
     gets a message for each member that is not XML, each file without records, and each file with text or broken markup
@@ -79,7 +80,7 @@ def read_documents(
         path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
         path = os.fsdecode(path) if isinstance(path, str | os.PathLike) else None
         modified = modification_time(Path(given) if isinstance(given, str) else given)
-        place = absolute_path(path) if path and modified else name or _unique_place()
+        place = name or (absolute_path(path) if path and modified else _unique_place())
         if name is None:
             name = "-" if path is None else os.path.basename(path)
         origin = _Origin(modified, (name, place))

@@ -242,12 +242,11 @@ class JoinEngine:
         """
         reception = (arrived.arrivals_us, arrived.now_us, arrived.trees, arrived.undated)
         given = (*arrived.columns, together, threads, *reception, matching)
-        answers = [self._state.publish(self.index, *given, time_forms=arrived.time_forms)]
+        marks = (arrived.time_forms, arrived.places)
+        answers = [self._state.publish(self.index, *given, *marks)]
         if (states := _core_states(self.follow_index())) and (count := len(arrived.payloads)):
             readers = [list(range(len(states)))] * count
-            _, found = _core.join_in_step(
-                states, readers, *arrived.columns, *reception, _UNLIMITED, _UNLIMITED, time_forms=arrived.time_forms
-            )
+            _, found = _core.join_in_step(states, readers, *arrived.columns, *reception, _UNLIMITED, _UNLIMITED, *marks)
             answers += (found[number] for number in range(len(states)))
         return self._joined(answers)
 

@@ -4,20 +4,12 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Sequence
 
-from sardonyx.joins.disorder import Disorder, sample_rows
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.progress import InputProgress
-from sardonyx.model import Document
 from sardonyx.settings import BrokerSettings
 
 __all__ = ["IteratorHold", "IteratorHolds"]
-
-_SORTED_BYTES = 1024 * 1024
-"""By so much a hold lets the state grow while the iterator seems to be sorted."""
-_UNPAIRED_BYTES = 16 * 1024 * 1024
-"""The same until a document meets a partner, since the iterator may yield all requests before their replies."""
 
 
 class IteratorHolds:
@@ -46,9 +38,8 @@ class IteratorHolds:
 class IteratorHold:
     """The hold of one iterator. For one thread.
 
-    A hold keeps documents in the state beyond their windows. Files, and an iterator that has shown disorder, may fill
-    half of `state_bytes` that way; any other iterator only a little. Then the hold *yields*: it moves forward
-    past the older half of the parts, so that the watermarks follow the iterator at a distance.
+    A hold keeps documents in the state beyond their windows, in up to half of the room that `state_bytes` leaves. Then
+    the hold *yields*: it moves past the older half of the parts, so that the watermarks follow at a distance.
     """
 
     def __init__(self, holds: IteratorHolds, settings: BrokerSettings) -> None:
@@ -56,30 +47,23 @@ class IteratorHold:
         self._engine = holds.engine
         self._settings = settings
         self._start_bytes: int | None = None
-        self._start_pairs = 0
         self._held_us: int | None = None
         self._clocks_us: deque[int | None] = deque()
         """The largest timestamp after each part that the watermarks have not passed."""
-        self._seems_sorted = True
         self.has_yielded = False
 
-    def hold(self, part: Sequence[Document]) -> None:
+    def hold(self) -> None:
         """Call this before a part is joined that others may follow."""
-        stats = self._engine.stats()
+        state_bytes = self._engine.stats()["join_state_bytes"]
         if self._start_bytes is None:
-            self._start_bytes = stats["join_state_bytes"]
-            self._start_pairs = stats["join_pairs"]
+            self._start_bytes = state_bytes
         else:
             self._clocks_us.append(self._engine.clock_us)
-        self._seems_sorted = self._seems_sorted and self._is_in_order([part[row] for row in sample_rows(len(part))])
-        room = (self._settings.joins.state_bytes - self._start_bytes) // 2
-        growth = stats["join_state_bytes"] - self._start_bytes
-        sorted_bytes = _SORTED_BYTES if stats["join_pairs"] > self._start_pairs else _UNPAIRED_BYTES
-        if growth > (min(room, sorted_bytes) if self._seems_sorted else room):
+        if state_bytes - self._start_bytes > (self._settings.joins.state_bytes - self._start_bytes) // 2:
             self.has_yielded = True
             for _ in range((len(self._clocks_us) + 1) // 2):
                 self._held_us = self._clocks_us.popleft()
-            if not self._clocks_us and growth > room:  # the windows alone need the room
+            if not self._clocks_us:  # the windows alone need the room
                 self.release()
                 return
         self._holds.set(self, InputProgress(None, self._held_us))
@@ -92,8 +76,3 @@ class IteratorHold:
     def release(self) -> None:
         """End the hold. The watermarks move with the next document."""
         self._holds.set(self, None)
-
-    def _is_in_order(self, samples: Sequence[Document]) -> bool:
-        """Whether no sample is a file, or would be late without the hold."""
-        is_file = any(each.modified for each in samples)
-        return not is_file and not Disorder(self._engine, self._settings.limits).beyond_lateness(samples)

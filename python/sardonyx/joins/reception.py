@@ -47,6 +47,8 @@ class Arrived(NamedTuple):
     """The `TimeForm` of each timestamp; None if all are instants."""
     undated: pa.Array | bool = False
     """Whether the timestamp of each document, or of all, is only its arrival."""
+    places: list[int] | None = None
+    """The `place_of` each document, or 0. Equal documents with different places are no duplicates."""
 
     @property
     def columns(self) -> tuple[pa.Array, pa.Array, pa.Array, pa.Array | None, pa.Array | None]:

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import MATCHING, TABLES, TEMPORARY_TABLES, Table
-from sardonyx.store.changes import Changes, read_changes
+from sardonyx.store.changes import Changes, committed_changes, read_changes
 from sardonyx.store.db import bulk, engines, sessions, wal
 from sardonyx.store.db.catalog import Catalog, Component
 from sardonyx.store.db.database import Database
@@ -101,7 +101,7 @@ class Connection(Reader):
 
     def changes(self, store: Database, since: int) -> AbstractContextManager[Changes]:
         """The changes of the store's subscriptions after a version."""
-        return _committed_changes(store, since)
+        return committed_changes(store, since)
 
     def missing_tables(self) -> set[str]:
         """The lasting tables that do not exist yet. Raises `SettingsError` if the user has one of their names."""
@@ -367,9 +367,3 @@ def connected(store: Database) -> Connection:
     if store.engine.dialect.name == "sqlite":
         return SqliteConnection(store)
     return PostgresqlConnection(store)
-
-
-@contextmanager
-def _committed_changes(store: Database, since: int) -> Iterator[Changes]:
-    with store.reading() as connection, read_changes(connection, since) as changes:
-        yield changes

@@ -114,8 +114,9 @@ def match_unmatched(connection: Connection, *, has_changes: bool) -> None:
     if skipped := connection.execute("SELECT sardonyx_match_unmatched()")[0][0]:
         _log.warning(
             "documents that still wait for changed subscriptions, because an open transaction has locked them: %d. "
-            "If it keeps them, the service or the next call of sardonyx.relational.update matches them", skipped,
-        )  # fmt: skip
+            "If it keeps them, the service or the next call of sardonyx.relational.update matches them",
+            skipped,
+        )
 
 
 def _names(path: str) -> str:

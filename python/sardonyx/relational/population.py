@@ -19,8 +19,8 @@ from sardonyx.relational import embedded
 from sardonyx.relational.databases import BorrowedConnection, Busy, Connection, connected
 from sardonyx.relational.filters import Integers, filters_of
 from sardonyx.relational.tables import CONDITIONS, DELAYED, RANGES, TABLES
+from sardonyx.store.changes import subscription_count
 from sardonyx.store.db.database import Database
-from sardonyx.store.tables import subscription
 from sardonyx.subscriptions.lookups import FUNCTION, rows_with_lookups, weakened
 
 __all__ = ["MatchingTables", "update", "updating"]
@@ -149,7 +149,7 @@ class MatchingTables:
             self._write_state(changes.version, paths, removed)
             (conditions,) = run("SELECT coalesce(max(condition), 0) FROM condition")[0]
             # It reads all filters, so that it has to be worth it.
-            if removed > max(_UNUSED, conditions // 2) and removed > _subscription_count(self._store) // 4:
+            if removed > max(_UNUSED, conditions // 2) and removed > subscription_count(self._store) // 4:
                 self._remove_unused()
             if self._is_embedded:
                 embedded.follow_paths(self._connection, patience)
@@ -241,11 +241,6 @@ def _decomposed(table: pa.Table) -> _core.Decomposition:
     return parts
 
 
-def _subscription_count(store: Database) -> int:
-    with store.reading() as connection:
-        return connection.scalar(sa.select(sa.func.count()).select_from(subscription)) or 0
-
-
 def update(store: Database, on_progress: Callable[[int], None] | None = None, *, patience: float = 3600) -> int:
     """Bring the tables of matching in a store's own database up to date; returns the version of the store.
 
@@ -280,8 +275,9 @@ def updating(store: Database) -> Iterator[Callable[[sa.Connection], None]]:
             cause = "an open transaction blocks it" if isinstance(error, Busy) else str(error).partition("\n")[0]
             _log.warning(
                 "in-database matching lacks this change of subscriptions: %s. Inserted documents wait for the changed "
-                "subscriptions until you call sardonyx.relational.update", cause,
-            )  # fmt: skip
+                "subscriptions until you call sardonyx.relational.update",
+                cause,
+            )
 
     yield before_commit
     if added >= _MANY:

@@ -15,7 +15,7 @@ from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
 from sardonyx.store import tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import version_of
+from sardonyx.store.db.database import Database, version_of
 from sardonyx.store.status import IS_IN_FORCE
 from sardonyx.subscriptions.lookups import FUNCTION, rows_with_lookups
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
@@ -41,6 +41,19 @@ class Changes:
     delayed: Iterator[pa.Table]
     """The same for those with a delay, to be read after `registered`. What was replaced or removed since, but still
     applies to pending documents, has its number in `former_subscription`, negative."""
+
+
+def subscription_count(store: Database) -> int:
+    """How many subscriptions there are."""
+    with store.reading() as connection:
+        return int(connection.scalar(sa.select(sa.func.count()).select_from(tables.subscription)) or 0)
+
+
+@contextmanager
+def committed_changes(store: Database, since: int) -> Iterator[Changes]:
+    """The changes after a version, from a snapshot of their own."""
+    with store.reading() as connection, read_changes(connection, since) as changes:
+        yield changes
 
 
 @contextmanager

@@ -24,6 +24,7 @@ from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
 from sardonyx.inputs.trimmed import forms
 from sardonyx.model import DeadLetter, Document, Stamp, in_utc
+from sardonyx.notification_ids import place_of
 from sardonyx.store import tables
 from sardonyx.store.charsets import Charset
 from sardonyx.store.db import engines
@@ -75,20 +76,20 @@ _PAYLOADS = sa.select(tables.document.c.number, tables.document.c.payload).where
 _COMPARED_ROWS, _COMPARED_BYTES = 250, 64 * 1024
 """So many stored payloads of at most this size are read at a time."""
 _INSERT = (
-    "INSERT INTO document (document_id, stream, timestamp, received_at, payload, is_stamped, time_form) {} "
+    "INSERT INTO document (document_id, stream, timestamp, received_at, payload, is_stamped, time_form, place) {} "
     "ON CONFLICT (stream, document_id) DO NOTHING RETURNING document_id, number"
 )
-_ROW = {"sqlite": "(?, ?, ?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s, %s, %s)"}
-_COLUMN_COUNT = 7
+_ROW = {"sqlite": "(?, ?, ?, ?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s, %s, %s, %s)"}
+_COLUMN_COUNT = 8
 _INSERT_ROWS = 1000
 _INSERT_ARRAYS = _INSERT.format(
     "SELECT * FROM unnest("
-    "%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[], %s::bool[], %s::int[])"
+    "%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[], %s::bool[], %s::int[], %s::bigint[])"
 )
 _INSERT_SLICES = _INSERT.format("""
 SELECT json_extract(value, '$[0]'), ?, json_extract(value, '$[1]'), ?,
     substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]')),
-    json_extract(value, '$[4]'), json_extract(value, '$[5]')
+    json_extract(value, '$[4]'), json_extract(value, '$[5]'), NULL
 FROM json_each(?) WHERE true
 """)
 """SQLite has no arrays, so it gets all payloads as one blob, and the other columns as JSON."""
@@ -232,7 +233,7 @@ def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> 
             is_stamped = isinstance(document.timestamp, Stamp) or None
             time_form = (document.timestamp and form_of(document.timestamp).value) or None
             values += (document.document_id, document.stream or "", timestamp, received_at, payload)
-            values += (is_stamped, time_form)
+            values += (is_stamped, time_form, place_of(document))
             size += len(payload)
             if len(payload) > _LARGE_BYTES:
                 connection.info["has_large_parameters"] = True  # for `Database.writing`
@@ -266,7 +267,8 @@ def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dic
         # Plain datetimes are faster to make.
         timestamps = replace(documents, is_stamped=None, time_forms=None).timestamps()
         arrays = (ids, [stream] * count, timestamps, [received_at] * count, payloads, is_stamped.to_pylist())
-        return dict(engines.execute(connection, _INSERT_ARRAYS, *arrays, time_forms.to_pylist()).fetchall())
+        places = [None] * count
+        return dict(engines.execute(connection, _INSERT_ARRAYS, *arrays, time_forms.to_pylist(), places).fetchall())
     times, starts = documents.times_us.cast(pa.timestamp("us")).cast(pa.string()), pc.add(pc.subtract(ends, sizes), 1)
     kinds = (is_stamped.cast(pa.int64()), time_forms.cast(pa.int64()))
     name, time, start, size, stamped, form = map(json_texts, (documents.ids, times, starts, sizes, *kinds))

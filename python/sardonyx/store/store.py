@@ -24,7 +24,7 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
-from sardonyx.store.changes import Changes, first_with, load, read_changes
+from sardonyx.store.changes import Changes, committed_changes, first_with, load, subscription_count
 from sardonyx.store.charsets import charset_of
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
@@ -117,8 +117,7 @@ class Store(Database):
 
     def __len__(self) -> int:
         """How many subscriptions there are."""
-        with self.reading() as connection:
-            return int(connection.scalar(sa.select(sa.func.count()).select_from(tables.subscription)) or 0)
+        return subscription_count(self)
 
     def register_many(
         self,
@@ -195,7 +194,7 @@ class Store(Database):
         ...         gone, [table["query"].to_pylist() for table in changes.registered]
         (['1'], [['/c']])
         """
-        with self.reading() as connection, read_changes(connection, since) as changes:
+        with committed_changes(self, since) as changes:
             yield changes
 
     def broker(self, settings: BrokerSettings | None = None) -> Broker:
@@ -212,8 +211,8 @@ class Store(Database):
         now, is stored as `received_at`; delayed matching uses it, and retention counts from it.
 
         A duplicate, by stream, id and payload, changes nothing and counts in `repetitions`. Other content under a
-        stored id is a revision, whose id gets `#` and a hash of the payload. A document whose id or stream the store
-        cannot hold is a dead letter of kind `invalid_field`.
+        stored id is a revision, whose id gets `#` and a hash. So is a document of another file with the same name. A
+        document whose id or stream the store cannot hold is a dead letter of kind `invalid_field`.
 
         `publisher` should know the subscriptions as they are now: a `Matcher` does, and
         `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself. Areas and
@@ -232,7 +231,7 @@ class Store(Database):
             version = version_of(connection)
             storable = [document for document in given if refusal(document, charset) is None]
             taken = stored(connection, storable)
-            if revised := revisions_among(connection, storable, taken):
+            if revised := revisions_among(connection, storable, taken, self.notification_ids.rule == "with_stream"):
                 given = arrived([revised.get(id(each), each) for each in given])
                 storable = [revised.get(id(each), each) for each in storable]
                 taken |= stored(connection, list(revised.values()))

@@ -99,6 +99,8 @@ struct Columns {
     now: Option<Arrivals>,
     trees: Option<Trees>,
     undated: Undated,
+    /// The `InputDocument::place` of each document; empty if no document has one.
+    places: Vec<u64>,
 }
 
 impl Columns {
@@ -133,6 +135,7 @@ impl Columns {
             now: None,
             trees: None,
             undated: Undated::All(false),
+            places: Vec::new(),
         };
         let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
         let lengths = [
@@ -197,6 +200,7 @@ impl Columns {
                 form,
                 is_undated: undated[number as usize],
                 arrival,
+                place: self.places.get(number as usize).copied().unwrap_or_default(),
             })
         });
         Ok(given.collect())
@@ -257,7 +261,7 @@ impl JoinState {
     /// filters and transformations are asked in the same parse.
     #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, together=false, threads=1,
                         arrivals_us=None, now_us=None, trees=None, undated=Undated::All(false), matching=None,
-                        time_forms=None))]
+                        time_forms=None, places=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn publish<'py>(
         &self,
@@ -276,9 +280,11 @@ impl JoinState {
         undated: Undated,
         matching: Option<Matching>,
         time_forms: Option<Chunks>,
+        places: Option<Vec<u64>>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
-        let columns = Columns { arrivals: arrivals_us, now: now_us, trees, undated, ..columns };
+        let places = places.unwrap_or_default();
+        let columns = Columns { arrivals: arrivals_us, now: now_us, trees, undated, places, ..columns };
         let how =
             BatchOptions { together, output: OutputOptions { counts_only: false, output_bytes: index.output_bytes() } };
         let (view, tables, matched) = work(py, || {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sqlalchemy import (
+    BigInteger,
     Boolean,
     Column,
     ForeignKey,
@@ -28,6 +29,7 @@ document = Table(
     Column("payload", LargeBinary, nullable=False),
     Column("is_stamped", Boolean),
     Column("time_form", Integer),
+    Column("place", BigInteger),
     UniqueConstraint("stream", "document_id"),
     Index(None, "stream", "number"),
     sqlite_autoincrement=True,
@@ -35,7 +37,8 @@ document = Table(
 """The documents, their bytes as received. A document of no stream has the empty one.
 
 `is_stamped` is true if the `timestamp` is only the arrival of an undated document, and otherwise null.
-`time_form` is the `TimeForm` of a given `timestamp`, or null for an instant."""
+`time_form` is the `TimeForm` of a given `timestamp`, or null for an instant.
+`place` is a hash of the path of the file that the id is made from, if `Store.publish` got the document from a file."""
 
 document_alias = Table(
     "sardonyx_document_alias",

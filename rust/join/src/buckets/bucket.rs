@@ -513,6 +513,7 @@ impl Bucket {
             time,
             version,
             digest,
+            place: 0,
             slot,
             lateness,
             witnesses: Vec::new(),

@@ -292,6 +292,7 @@ impl Attempt<'_> {
             time: derived.time,
             version: population.version(),
             digest: UNKNOWN_CONTENT,
+            place: 0,
             slot,
             lateness: self.engine.state.lateness(
                 population,

@@ -35,8 +35,10 @@ pub struct ExtractedDocument<'a> {
     pub(crate) arrival: i64,
     /// The value of `current-dateTime()` in the document's results.
     pub(crate) now: i64,
-    /// A hash of the content, or `UNKNOWN_CONTENT`.
+    /// A hash of the content, XORed with `place`; or `UNKNOWN_CONTENT`.
     pub(crate) digest: u64,
+    /// A hash of the path of the file after which the document is named, or 0.
+    pub(crate) place: u64,
     pub witnesses: Witnesses<'a>,
 }
 
@@ -80,7 +82,8 @@ pub(crate) fn publish(
         }
         let next = batch.get(position + 1).map(|next| next.time);
         let document = &mut batch[position];
-        let ExtractedDocument { number, stream, id, time, is_undated, arrival, now, version, digest, .. } = *document;
+        let ExtractedDocument { number, stream, id, time, is_undated, arrival, now, version, digest, place, .. } =
+            *document;
         let ((time, clock), slot) =
             (effective_times(before, time, arrival), engine.state.watermarks.register_stream(stream));
         latest = latest.max(Some((clock, number, now)));
@@ -113,8 +116,19 @@ pub(crate) fn publish(
         let Witnesses { tuples, unsearched, doubts, cost, form, .. } = std::mem::take(&mut document.witnesses);
         engine.state.add_work(cost);
         let (stream, id) = (stream.map(|name| engine.state.watermarks.shared_name(slot, name)), id.into());
-        let arrived =
-            ArrivedDocument { stream, id, time, version, digest, slot, lateness, witnesses: tuples, doubts, form };
+        let arrived = ArrivedDocument {
+            stream,
+            id,
+            time,
+            version,
+            digest,
+            place,
+            slot,
+            lateness,
+            witnesses: tuples,
+            doubts,
+            form,
+        };
         if population.has_deadlines() {
             engine.state.watermarks.record_beginning(slot, clock, version);
         } else if !is_undated {

@@ -46,6 +46,8 @@ pub struct InputDocument<'a> {
     pub is_undated: bool,
     /// See [`ExtractedDocument::arrival`].
     pub arrival: i64,
+    /// A hash of the path of the file after which the document is named, or 0.
+    pub place: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -117,7 +119,8 @@ impl<'a> ExtractedBatch<'a> {
             arrival,
             now,
             version: population.version(),
-            digest: digest_of(content),
+            digest: digest_of(content) ^ given.place,
+            place: given.place,
             witnesses,
         });
     }

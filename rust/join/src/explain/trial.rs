@@ -51,6 +51,7 @@ pub(super) fn run_trial(alone: &Population, subscription: &Subscription, documen
         arrival: i64::MAX,
         now: given.document.now(),
         digest: given.digest,
+        place: 0,
         witnesses,
     });
     let output = OutputOptions { counts_only: false, output_bytes: u64::MAX };

@@ -233,7 +233,8 @@ impl State {
             && arrived.time >= self.watermarks.remembered_from(arrived.slot)
             && let Some(earlier) = seen.get(&arrived.identity()).copied()
         {
-            if digests_differ(earlier.digest, arrived.digest) {
+            // If the earlier document came without a place, its content alone decides.
+            if digests_differ(earlier.digest, arrived.digest) && earlier.digest != arrived.digest ^ arrived.place {
                 return Admission::Revision;
             }
             if self.seen.is_duplicate(population, earlier, arrived) {
@@ -275,8 +276,10 @@ pub(crate) struct ArrivedDocument<'a> {
     pub(crate) time: i64,
     /// The population version with which the document was extracted.
     pub(crate) version: u64,
-    /// A hash of the content.
+    /// A hash of the content, XORed with `place`.
     pub(crate) digest: u64,
+    /// A hash of the path of the file after which the document is named, or 0.
+    pub(crate) place: u64,
     pub(crate) slot: StreamSlot,
     pub(crate) lateness: Option<Lateness>,
     pub(crate) witnesses: Vec<Witness<'a>>,

@@ -58,7 +58,7 @@ fn join_one(
 /// Gives each document to its readers before the next one, so that all states stop after the same document.
 #[pyfunction]
 #[pyo3(signature = (states, readers, payloads, ids, timestamps_us, streams, texts, arrivals_us, now_us, trees, undated,
-                    size_limit, follow_up_limit, time_forms=None))]
+                    size_limit, follow_up_limit, time_forms=None, places=None))]
 #[allow(clippy::too_many_arguments)] // they are Python's
 pub(crate) fn join_in_step<'py>(
     py: Python<'py>,
@@ -76,9 +76,11 @@ pub(crate) fn join_in_step<'py>(
     size_limit: usize,
     follow_up_limit: usize,
     time_forms: Option<Chunks>,
+    places: Option<Vec<u64>>,
 ) -> PyResult<(usize, Bound<'py, PyDict>)> {
     let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?.with_forms(time_forms)?;
-    let columns = Columns { arrivals: Some(arrivals_us), now: now_us, trees, undated, ..columns };
+    let places = places.unwrap_or_default();
+    let columns = Columns { arrivals: Some(arrivals_us), now: now_us, trees, undated, places, ..columns };
     let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
     if readers.len() != count || readers.iter().flatten().any(|reader| *reader >= states.len()) {
         return Err(PyValueError::new_err("readers must have a list of places in states for each document"));

@@ -1,4 +1,4 @@
-"""The notifications that were logged so far keep their ids under the default rule `with_stream`."""
+"""Logged notifications keep their ids under the default rule `with_stream`. Documents get the place of their file."""
 
 import json
 from typing import Any
@@ -24,6 +24,7 @@ _CANDIDATES = sa.text(
 def upgrade() -> None:
     """Up to release 0.7.0, the default was `without_stream`, and the service had a third rule as its default."""
     op.add_column("notification", sa.Column("issued_id", sa.Text))
+    op.add_column("document", sa.Column("place", sa.BigInteger))
     op.add_column("store", sa.Column("without_stream_up_to", _NUMBER, nullable=False, server_default="0"))
     connection = op.get_bind()
     if connection.dialect.name == "postgresql":

@@ -173,6 +173,7 @@ pub fn decode_document<'b>(
         now: if arrival == i64::MAX { time } else { arrival },
         version: population.version(),
         digest,
+        place: 0,
         witnesses,
     })
 }
