@@ -65,6 +65,12 @@ def test_only_a_shipment_after_the_due_date_leaves_an_absence(condition, day, co
     assert caplog.messages == []
 
 
+def test_a_date_is_compared_with_local_and_zoned_times_without_a_warning(caplog):
+    ships = [event("ship", 1, "2026-05-04T23:00:00Z"), event("ship", 2, "2026-05-04T10:00")]
+    assert len(joining({"j": PAIR.format("q <= p")}).publish_many([event("order", 0, "2026-05-04"), *ships])) == 2
+    assert caplog.messages == []
+
+
 @pytest.mark.parametrize("q", ["2026-05-04T10:00:00Z", "10:00:00"])
 @pytest.mark.parametrize("condition", ["p < q", "o/v < s/v", "not(o/v < s/v)", "a = b and (o/v < s/v or p = 'x')"])
 def test_an_order_that_depends_on_a_missing_zone_or_date_is_unknown(condition, q):

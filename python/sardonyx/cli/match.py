@@ -167,7 +167,7 @@ def match(
     of arrival, so a join refuses it without that option. Files stay in the join state; `sardonyx run` evicts those that
     no window needs. Absences, totals and NEXT pairs are reported after the last document, as far as they are due by
     --until. A warning counts the deadlines that are still open. On an open pipe without --until, each is printed when
-    it is due, and a document without a timestamp gets its arrival time.
+    it is due and `lateness` and `grace` have passed, and a document without a timestamp gets its arrival time.
 
     \b
     Examples:

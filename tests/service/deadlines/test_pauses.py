@@ -205,6 +205,19 @@ def test_the_owner_is_told_of_windows_that_are_shorter_than_the_wait_for_retries
     assert told == [(past.account.scope.prefix, 1, True)] * (has_deadline and has_reply)
 
 
+def test_dated_replies_give_no_notice_of_the_wait_for_retries(past):
+    past.start()
+    past.subscribe("/order[id->a] NOT FOLLOWED BY{a = b, 1 min} /ship[order->b]")
+    past.publish(replace(order(1), timestamp=past.clock.now(), arrival=past.clock.now()))
+    past.stop()
+    past.clock.move(timedelta(hours=8))
+    publishing = past.start().stages.publishing
+    past.idle(18, publishing.joins.report_backlogs)
+    past.publish(replace(order(2), timestamp=past.clock.now(), arrival=past.clock.now()))
+    past.idle(18, publishing.joins.report_backlogs)
+    assert [key for key in publishing.conditions.all() if key.kind == "join-order"] == []
+
+
 @without_lateness
 def test_a_retried_reply_counts_without_a_dead_letter_if_its_stream_lags_behind_the_clock(past):
     past.start()

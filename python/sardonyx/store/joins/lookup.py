@@ -94,15 +94,23 @@ class JoinLookup(Statements):
         return found
 
     def around(
-        self, streams: Collection[str] | None, number: int, since: datetime, until: datetime | None, most: int
+        self,
+        streams: Collection[str] | None,
+        number: int,
+        since: datetime,
+        until: datetime | None,
+        most: int,
+        other_than: Collection[str] = (),
     ) -> list[int] | None:
-        """The numbers of the documents of some streams, or of all, that were received since a time.
+        """The numbers of the documents of some streams, or of all `other_than` some, that were received since a time.
 
         They end with `number`, or else at the time `until`. Returns None if there are more than `most`.
         """
         is_wanted: sa.ColumnElement[bool] = _IS_SHARED
         if streams is not None:  # through the index, the documents of several streams would all be sorted
             is_wanted = (_document.stream if len(streams) == 1 else _document.stream + "").in_(streams)
+        if other_than:
+            is_wanted &= _document.stream.not_in(other_than)
         asked = sa.select(_document.number, _document.received_at).where(is_wanted).limit(most + 1)
         with self._connection() as connection:
             rows = connection.execute(asked.where(_document.number <= number).order_by(_document.number.desc())).all()

@@ -211,10 +211,11 @@ class ReadOrder:
         return by_stream
 
     def _has_received(self, owner: str, stream: str | None, since: datetime) -> bool:
-        """Whether a stream has got a document since a time. None stands for all streams that the owner may read."""
+        """Whether a stream has got an undated document since a time. None stands for all that the owner may read."""
         store = self._population.store
         streams = self._deadlines.readable(owner) if stream is None else [stream]
-        return JoinLookup(store).around(streams, history.last_document(store), since - _ROUNDING, None, 1) != []
+        dated = self._timekeeper.pauses.dated
+        return JoinLookup(store).around(streams, history.last_document(store), since - _ROUNDING, None, 1, dated) != []
 
     def _warn_of_new_inputs(self, inputs: Mapping[str | None, set[Input]]) -> None:
         """Registration cannot warn of a later source or publisher, or of a stream that turns out to be undated."""

@@ -63,8 +63,8 @@ pub(crate) struct UnreadableValues {
     /// The value of `checked_count` when `conversions` was built.
     synced_at: usize,
     warned: HashMap<OperandConversion, LastWarning, FixedState>,
-    /// The notations of the dates and times that each [`Conversion::Compared`] has had.
-    notations: HashMap<[OperandId; 2], SmallVec<Notation, 5>, FixedState>,
+    /// The notations of the dates and times that each [`Conversion::Compared`] has had, each with its operand.
+    notations: HashMap<[OperandId; 2], SmallVec<(OperandId, Notation), 5>, FixedState>,
     /// The ids of the subscriptions with a pending warning.
     pub(crate) unreported: Vec<Arc<str>>,
 }
@@ -102,12 +102,18 @@ fn is_unreadable(conversion: Conversion, text: &str) -> bool {
     }
 }
 
-/// Adds a notation to the `seen` ones, and returns whether it is comparable with all of them.
-fn add_comparable(seen: &mut SmallVec<Notation, 5>, notation: Notation) -> bool {
-    if !seen.contains(&notation) {
-        seen.push(notation);
+/// Adds the notation of an operand to the `seen` ones, and returns whether it is comparable with all that it may meet.
+/// An operand that `has_one_side` of the comparison does not meet its own values.
+fn add_comparable(
+    seen: &mut SmallVec<(OperandId, Notation), 5>,
+    new: (OperandId, Notation),
+    has_one_side: bool,
+) -> bool {
+    if !seen.contains(&new) {
+        seen.push(new);
     }
-    seen.iter().all(|other| notation.is_comparable_with(*other))
+    let (operand, notation) = new;
+    seen.iter().all(|other| (has_one_side && other.0 == operand) || notation.is_comparable_with(other.1))
 }
 
 /// Given an operand of the partial matches of `step`, returns the operand that its value is copied from. Returns `None`
@@ -177,8 +183,12 @@ impl UnreadableValues {
         let Some(conversions) = self.conversions.get(&value.operand) else { return };
         let found = conversions.iter().copied().filter(|conversion| {
             verbatim_texts(&value.value).any(|text| match conversion {
-                Conversion::Compared(operands) => IsoTime::parse(text)
-                    .is_some_and(|time| !add_comparable(self.notations.entry(*operands).or_default(), time.notation)),
+                Conversion::Compared(operands) => IsoTime::parse(text).is_some_and(|time| {
+                    let is_of_block = |operand| self.conversions.contains_key(operand);
+                    let has_one_side = operands[0] != operands[1] && operands.iter().all(is_of_block);
+                    let seen = self.notations.entry(*operands).or_default();
+                    !add_comparable(seen, (value.operand, time.notation), has_one_side)
+                }),
                 _ => is_unreadable(*conversion, text),
             })
         });
