@@ -5,10 +5,11 @@ import shutil
 import subprocess
 import sys
 import textwrap
+from pathlib import Path
 
 import pytest
 
-from sardonyx import Broker, generations
+from sardonyx import Broker, Limits, generations
 from sardonyx.store import SavedIndex, Store
 from sardonyx.system import durable
 
@@ -103,7 +104,7 @@ def test_the_next_save_deletes_what_killed_ones_have_left(tmp_path):
         done = run(
             f"""
             import os, signal, sys
-            from sardonyx import Broker, generations
+            from sardonyx import Broker, Limits, generations
             from sardonyx.store import SavedIndex, Store
             from sardonyx.system import durable
 
@@ -147,6 +148,53 @@ def test_a_save_spares_a_running_one(tmp_path):
     with durable.replacing(tmp_path / "index") as file:
         Broker().save(tmp_path / "index")
         assert hidden(tmp_path) == [file.name]
+
+
+def test_copying_over_an_index_leaves_the_one_for_spark_unchanged(tmp_path):
+    shipping = pytest.importorskip("sardonyx.spark.column.shipping")
+    generation = generations.publish_generation(searches(30), tmp_path)
+    file = Path(generation.path)
+    saved = file.read_bytes()
+    shipped = shipping.ShippedIndex(generation, Limits())
+    file.chmod(0o600)
+    file.write_bytes(b"another index")
+    assert Path(shipped._file).read_bytes() == saved
+
+
+@linux
+@pytest.mark.parametrize(("first", "call"), [("pyarrow", "register('a', '/a')"), ("sys", "register_many({'a': '/a'})")])
+def test_a_limit_of_address_space_is_left_for_the_work(first, call):
+    done = run(f"""
+        import resource, {first}
+
+        def size():
+            return int(open("/proc/self/statm").read().split()[0]) * resource.getpagesize()
+
+        before = size()
+        resource.setrlimit(resource.RLIMIT_AS, (before + (4 << 30),) * 2)
+        from sardonyx import Broker
+        broker = Broker()
+        broker.{call}
+        assert broker.match("<a/>") == ["a"]
+        print((size() - before) >> 20)
+    """)
+    assert int(done.stdout) < 900, done.stderr
+
+
+@linux
+def test_a_join_with_many_conditions_registers_in_little_memory():
+    done = run("""
+        import resource
+        from sardonyx import Broker
+
+        broker = Broker()
+        broker.register("small", "/ad[k->a] NOT FOLLOWED BY{a = b, 1 h} /ship[k->b]", language="xscl")
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        block = "/ad" + "".join(f"[f{n} = 'x']" for n in range(6000))
+        broker.register("large", block + "[k->a] NOT FOLLOWED BY{a = b, 1 h} /ship[k->b]", language="xscl")
+        print((resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before) >> 10)
+    """)
+    assert int(done.stdout) < 100, done.stderr
 
 
 @linux

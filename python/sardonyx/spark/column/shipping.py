@@ -11,6 +11,7 @@ import os
 import shutil
 import threading
 from collections import deque
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -57,11 +58,12 @@ class ShippedIndex:
     def __init__(self, generation: Generation, limits: Limits, *, transient: bool = False) -> None:
         self.generation = generation
         self._transient = transient
-        # Spark knows a file by its name, so each index has its own. A link lasts if the index is replaced meanwhile.
+        # Spark knows a file by its name, so each index has its own.
         self._file = TemporaryPath.named(name := f"sardonyx-{generation.content_hash}.sdx")
-        try:
-            os.link(generation.path, self._file)
-        except OSError:
+        if transient:  # a stream never writes into its generations, but a user may copy over an index
+            with suppress(OSError):
+                os.link(generation.path, self._file)
+        if not os.path.exists(self._file):
             shutil.copyfile(generation.path, self._file)
         self._reference = IndexReference(limits, name, generation.content_hash)
         self._broadcast: FileBroadcast | None = None
