@@ -1,4 +1,4 @@
-"""`sx:without`, the refusals that point to it, and the warning about an `except` that was meant to do its job."""
+"""`sx:without`, the refusals that point to it, and the refusal of an `except` that was meant to do its job."""
 
 import re
 from datetime import UTC, datetime
@@ -231,11 +231,10 @@ def test_limits_apply(limits: Limits, query: str) -> None:
         ("let $r := /r return {}", "$r", "$r//name"),
     ],
 )
-def test_except_gets_a_warning_whose_advice_removes_the_nodes(form: str, left: str, right: str) -> None:
+def test_except_is_refused_with_advice_that_removes_the_nodes(form: str, left: str, right: str) -> None:
     query = form.format(f"{left} except {right}")
     assert "Ada" in (engine.evaluate(query, RECORD).text or "")
-    (warning,) = warnings_of(query)
-    (advice,) = re.findall(r"write `(sx:without\(.*\))`", warning)
+    (advice,) = re.findall(r"write `(sx:without\(.*\))`", refusal(query).message)
     corrected = form.format(advice)
     assert warnings_of(corrected) == []
     result = engine.evaluate(corrected, RECORD).text or ""
@@ -243,9 +242,14 @@ def test_except_gets_a_warning_whose_advice_removes_the_nodes(form: str, left: s
     assert "Ada" not in result
 
 
-def test_except_gets_the_warning_in_the_constructor_of_a_join() -> None:
-    (warning,) = warnings_of("SELECT <a>{$r except $r//name}</a> FROM /r->r[@id->a] JOIN{a = b, 1 h} /s[k->b]", "xscl")
-    assert "write `sx:without($r, $r//name)`" in warning
+def test_except_is_refused_in_the_constructor_of_a_join() -> None:
+    refused = refusal("SELECT <a>{$r except $r//name}</a> FROM /r->r[@id->a] JOIN{a = b, 1 h} /s[k->b]", "xscl")
+    assert "write `sx:without($r, $r//name)`" in refused.message
+
+
+def test_a_stored_except_is_reported_as_refused():
+    report = Broker().register_many([("q", "/r except //name", "xquery")], stored=True)
+    assert [letter.subscription_id for letter in report.refused] == ["q"]
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,6 @@ import pytest
 from sardonyx import Broker
 from tests.releases.recompiling import recompiled
 from tests.releases.writers.doubtful import DOCUMENTS, SUBSCRIPTIONS
-from tests.releases.writers.index import answers
 
 FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "doubtful"
 RECORDED = json.loads((FIXTURE / "expected.json").read_text())["answers"]
@@ -17,10 +16,20 @@ pytestmark = [pytest.mark.parametrize("load", [Broker.load, recompiled]), pytest
 
 
 def assert_recorded_answers(broker):
-    """That release did not order dates, so it missed one pair."""
-    found = answers(broker, DOCUMENTS)
+    """That release did not order dates, so it missed one pair. Its results with a card's number are dead letters."""
+    reports = [broker.publish(document) for document in DOCUMENTS]
+    found = sorted(
+        [each.subscription_id, each.notification_id, each.document_id, list(each.documents), each.result]
+        for report in reports
+        for each in report
+    )
+    leaks = [row for row in RECORDED if "<card>" in (row[4] or "") and row[0].startswith(("without", "except"))]
+    assert len(leaks) == 4
+    assert sorted(each.subscription_id for report in reports for each in report.dead_letters) == [
+        row[0] for row in leaks
+    ]
     assert [row[3] for row in found if row[0] == "dates in WHERE"] == [["d15", "d16"]]
-    assert [row for row in found if row[0] != "dates in WHERE"] == RECORDED
+    assert [row for row in found if row[0] != "dates in WHERE"] == [row for row in RECORDED if row not in leaks]
 
 
 def test_all_queries_load_with_their_answers(load):

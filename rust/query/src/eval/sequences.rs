@@ -325,20 +325,28 @@ impl<'d> Evaluation<'_, 'd> {
         if originals.is_empty() {
             return Ok(originals);
         }
-        let removed_expr = self.argument(arguments, 1);
-        let removed = match originals[..] {
+        let mut parts = [Sequence::new(), Sequence::new()];
+        for (found, expr) in parts.iter_mut().zip(self.query.list(arguments).skip(1)) {
+            *found = self.parts_of(&originals, expr, context)?;
+        }
+        let [removed, guarded] = parts;
+        self.call(Function::Without, &mut [originals, removed, guarded], context)
+    }
+
+    /// Evaluates the parts of `sx:without`, or its guard.
+    fn parts_of(&mut self, originals: &[Item<'d>], parts: ExprId, context: Context) -> Outcome<Sequence<'d>> {
+        match *originals {
             // Pass only the nodes inside the original, so that `for $p in //p return sx:without($p, //img)` takes
             // linear time.
-            [Item::Node(original)] if self.type_of(removed_expr) == Type::NodeSet => {
-                let nodes = self.nodes(removed_expr, context)?;
+            [Item::Node(original)] if self.type_of(parts) == Type::NodeSet => {
+                let nodes = self.nodes(parts, context)?;
                 let last = self.document.node(original).last;
                 let start = nodes.partition_point(|node| node.id() < original);
                 let end = nodes.partition_point(|node| node.id() <= last);
-                of_nodes(&nodes[start..end])
+                Ok(of_nodes(&nodes[start..end]))
             }
-            _ => self.sequence(removed_expr, context)?,
-        };
-        self.call(Function::Without, &mut [originals, removed], context)
+            _ => self.sequence(parts, context),
+        }
     }
 
     fn count(&mut self, expr: ExprId, context: Context) -> Outcome<usize> {

@@ -1,6 +1,5 @@
 //! The lints of transformations and joins: those of their cells, and the few that concern a transformation as a whole.
 
-use super::except;
 use super::join_conditions::{contradicted_key, misplaced_window};
 use super::misleading::{Subject, Usage, pitfalls};
 use super::never::Judge;
@@ -12,6 +11,8 @@ use crate::ir::symbols::Symbols;
 use crate::library::{AtomicType, ItemType, Returns};
 use crate::syntax::xpath::parser::ParsedQuery;
 use crate::syntax::xquery::ast::{Expr, Function, Module, Step, TypeOp};
+use crate::syntax::xquery::error::{XQueryError, XQueryErrorKind};
+use crate::syntax::xquery::except::find_ineffective;
 use crate::syntax::xquery::lower::{Hosted, Lowering};
 use crate::syntax::xquery::parser::StaticContext;
 use crate::syntax::xquery::patterns::UNCHECKED_PATTERN;
@@ -71,6 +72,9 @@ impl Linter {
                 found.get_or_init(|| warning);
             }
         })?;
+        if let Select::Construct { module, .. } = &join.select {
+            refuse_ineffective_except(module, written, prefixes)?;
+        }
         let contradiction = join.operators.iter().find_map(contradicted_key);
         let warning = contradiction.or(found.into_inner()).or_else(|| match &join.select {
             Select::Construct { module, .. } => self.module(module, written, prefixes),
@@ -95,8 +99,9 @@ impl Linter {
     fn lowered(&mut self, module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Option<String> {
         self.builder.clear();
         self.roots.clear();
+        let body = module.body.unguarded();
         let mut lowering = Lowering::new(&mut self.builder, &mut self.symbols);
-        let mut open: SmallVec<(&Expr, bool), 16> = SmallVec::from([(&module.body, true)]);
+        let mut open: SmallVec<(&Expr, bool), 16> = SmallVec::from([(&*body, true)]);
         let mut switches = module.has_switch_or_grouping.then(Switches::default);
         while let Some((expr, is_at_node)) = open.pop() {
             match expr {
@@ -118,8 +123,6 @@ impl Linter {
                 open.extend(operands.map(|(operand, has_focus)| (operand, is_at_node || has_focus)));
             }
         }
-        let except_operands = except::find_ineffective(&module.body)
-            .map(|operands| operands.map(|operand| lowering.focused(true, operand)));
         // The root, which comes last, only says in which language the cells are printed.
         let root = self.builder.expr(cells::Expr::Sequence(NONE));
         let parsed = ParsedQuery { root: self.builder.mark_xpath3(root), builder: &self.builder };
@@ -134,11 +137,31 @@ impl Linter {
             };
             describe(printer).map(|warning| Subject { printer, usage: Usage::Result, written }.named(warning))
         };
-        except_operands
-            .and_then(|operands| tree_warning(&|printer| Some(except::warning(printer, operands))))
-            .or_else(cell_warning)
+        cell_warning()
             .or_else(|| switches.and_then(|switches| tree_warning(&|printer| switches.warning(printer, written))))
     }
+}
+
+/// Refuses a query whose `except` leaves in the result the nodes that it names.
+///
+/// # Errors
+/// With the call of `sx:without` that removes these nodes.
+pub fn refuse_ineffective_except(module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Result<(), XQueryError> {
+    let Some(offset) = written.find("except") else { return Ok(()) };
+    let Some(operands) = find_ineffective(&module.body) else { return Ok(()) };
+    let (mut builder, mut symbols) = (QueryBuilder::default(), Symbols::default());
+    let mut lowering = Lowering::new(&mut builder, &mut symbols);
+    let operands = operands.map(|operand| lowering.focused(true, operand));
+    let root = builder.expr(cells::Expr::Sequence(NONE));
+    let parsed = ParsedQuery { root: builder.mark_xpath3(root), builder: &builder };
+    let constants: Vec<ConstantRef<'_>> = parsed.constants().iter().map(Constant::as_ref).collect();
+    let printer = Printer { query: parsed.query(), constants: &constants, symbols: &symbols, prefixes: Some(prefixes) };
+    let [left, right] = operands.map(|operand| printer.text(operand));
+    let message = Subject { printer, usage: Usage::Result, written }.named(format!(
+        "`except` leaves out only whole items of `{left}`, so the nodes of `{right}` inside these items stay: to remove \
+         them, write `sx:without({left}, {right})`"
+    ));
+    Err(XQueryError::new(XQueryErrorKind::Type, message, written, offset))
 }
 
 /// The first warning about any cell, or else about one of some expressions that is of no use in any document.

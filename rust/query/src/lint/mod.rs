@@ -7,7 +7,6 @@
 
 pub mod conversions;
 pub mod converter;
-mod except;
 pub mod join_conditions;
 mod linter;
 pub mod misleading;
@@ -19,4 +18,4 @@ pub mod searches;
 pub(crate) mod suggestions;
 mod switches;
 
-pub use linter::Linter;
+pub use linter::{Linter, refuse_ineffective_except};

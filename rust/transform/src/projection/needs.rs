@@ -212,7 +212,7 @@ impl PathCollector {
                 // Even the root element gets a line, since only a query with lines can have steps, and a step that runs
                 // this call removes nodes that no projection can.
                 self.require(&originals, true)?;
-                self.analyze_removed(&arguments[1], focus)?;
+                arguments[1..].iter().try_for_each(|parts| self.analyze_removed(parts, focus))?;
             }
             // Such a function, like `id` or `lang`, reads nodes that no path of the query names.
             _ if function.reads_surroundings() => return Err(NeedsWholeDocument),
@@ -233,7 +233,7 @@ impl PathCollector {
         Ok(PathSet::new())
     }
 
-    /// Analyses the second argument of `sx:without`. Its nodes matter only inside the copied subtrees, which are kept
+    /// Analyses the parts of `sx:without`, or its guard. Its nodes matter only inside the copied subtrees, which are kept
     /// anyway, so a path needs only the nodes that its predicates and its steps to other places read.
     fn analyze_removed(&mut self, removed: &Expr, focus: &PathSet) -> Analysis<()> {
         match removed {
@@ -243,6 +243,10 @@ impl PathCollector {
                 self.analyze_removed(b, focus)
             }
             Expr::Sequence(members) => members.iter().try_for_each(|member| self.analyze_removed(member, focus)),
+            Expr::If(condition, yes, no) => {
+                self.analyze(condition, focus)?;
+                [yes, no].into_iter().try_for_each(|branch| self.analyze_removed(branch, focus))
+            }
             _ => self.analyze(removed, focus).map(drop),
         }
     }

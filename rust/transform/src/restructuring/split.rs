@@ -388,7 +388,7 @@ pub(super) fn is_never_empty(expr: &Expr, lets: &BTreeMap<Slot, Expr>) -> bool {
 /// nodes below that variable. Such a call returns an item for each tuple, or fails.
 fn copies_each_binding(flwor: &Flwor) -> bool {
     let Expr::Call(Function::Without, arguments) = &flwor.result else { return false };
-    let [Expr::Variable(original), removed] = &arguments[..] else { return false };
+    let [Expr::Variable(original), removed, ..] = &arguments[..] else { return false };
     flwor.clauses.iter().any(|clause| matches!(clause, Clause::For { slot, .. } if slot == original))
         && is_below(removed, &arguments[0])
 }

@@ -5,6 +5,7 @@
 
 use super::subscription::Registration;
 use sardonyx_index::parallel::processors;
+use sardonyx_query::lint::refuse_ineffective_except;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xquery::error::XQueryError;
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
@@ -67,7 +68,9 @@ pub fn parse_all<'b, T>(
 
 fn parse_one<'b>(input: &UnparsedRegistration<'b>, limits: QueryLimits) -> ParseResult<'b> {
     let context = StaticContext { namespaces: input.namespaces, limits };
-    let module = parse(input.query, &context).map_err(|error| (input.row, input.id, error))?;
+    let refusal = |error| (input.row, input.id, error);
+    let module = parse(input.query, &context).map_err(refusal)?;
+    refuse_ineffective_except(&module, input.query, input.namespaces).map_err(refusal)?;
     Ok(Registration {
         id: input.id.into(),
         query: input.query.into(),

@@ -40,7 +40,7 @@ pub(crate) fn meaning_with(
     if let ResultTemplate::Constructed { blocks, .. } = &subscription.template
         && let Select::Construct { module, .. } = subscription.registration().parsed.select
     {
-        digest.update(format!("{:?}", (blocks, &module.body)));
+        digest.update(format!("{:?}", (blocks, module.body.unguarded())));
     }
     digest.finalize().into()
 }

@@ -1,7 +1,9 @@
 //! Functions on nodes of the document (§13).
 
 use super::arguments::{Call, type_error};
-use crate::library::{AttributeName, Event, Fragment, Function, Item, KEEPING, Outcome, PartialCopy, Sequence, Text};
+use crate::library::{
+    AttributeName, Event, Failure, Fragment, Function, Item, KEEPING, Outcome, PartialCopy, Sequence, Text,
+};
 use sardonyx_document::{Document, NodeId, NodeKind};
 use std::rc::Rc;
 
@@ -69,20 +71,23 @@ impl<'a> Call<'a, '_, '_> {
         Ok(nodes.into_iter().map(Item::Node).collect())
     }
 
-    /// `sx:without`: a copy of each node of the first argument, without the nodes of the second.
+    /// `sx:without`: a copy of each node of the first argument, without the nodes of the second. It fails if a node of the
+    /// third, the guard (`syntax/xquery/redactions.rs`), would stay.
     pub(super) fn partial_copies(&mut self) -> Outcome<Sequence<'a>> {
         let document = self.environment.document;
-        let removed_count = self.items(1).len() as u64;
-        self.meter().charge(KEEPING * removed_count)?;
-        let mut removed = self.items(1).iter().map(|item| self.node_of(item)).collect::<Outcome<Vec<_>>>()?;
-        removed.sort_unstable();
+        let removed = self.sorted_nodes(1)?;
+        let guarded = self.sorted_nodes(2)?;
         let mut copies = Sequence::new();
         for item in self.take(0) {
             let original = self.node_of(&item)?;
-            let start = removed.partition_point(|node| *node < original);
-            let end = removed.partition_point(|node| *node <= document.node(original).last);
-            let removed_inside = &removed[start..end];
-            self.meter().charge(2 * KEEPING + removed_inside.len() as u64)?;
+            let [removed_inside, guarded_inside] = [&removed, &guarded].map(|nodes| {
+                let start = nodes.partition_point(|node| *node < original);
+                &nodes[start..nodes.partition_point(|node| *node <= document.node(original).last)]
+            });
+            self.meter().charge(2 * KEEPING + (removed_inside.len() + guarded_inside.len()) as u64)?;
+            if let Some(missed) = first_remaining(document, guarded_inside, removed_inside) {
+                return Err(missed_part(document, missed));
+            }
             if removed_inside.first() != Some(&original) {
                 let event = copy_event(document, original, removed_inside);
                 copies.push(Item::Constructed(Rc::new(Fragment::new(vec![event]))));
@@ -90,6 +95,44 @@ impl<'a> Call<'a, '_, '_> {
         }
         Ok(copies)
     }
+
+    fn sorted_nodes(&mut self, argument: usize) -> Outcome<Vec<NodeId>> {
+        let count = self.items(argument).len() as u64;
+        self.meter().charge(KEEPING * count)?;
+        let mut nodes = self.items(argument).iter().map(|item| self.node_of(item)).collect::<Outcome<Vec<_>>>()?;
+        nodes.sort_unstable();
+        Ok(nodes)
+    }
+}
+
+/// The first of `nodes` that is neither among the `removed` nodes nor below one. Both lists are in document order.
+fn first_remaining(document: &Document, nodes: &[NodeId], removed: &[NodeId]) -> Option<NodeId> {
+    let mut removed = removed.iter().peekable();
+    let mut removed_until = None;
+    nodes.iter().copied().find(|node| {
+        while let Some(part) = removed.next_if(|part| *part <= node) {
+            removed_until = removed_until.max(Some(document.node(*part).last));
+        }
+        removed_until < Some(*node)
+    })
+}
+
+/// The error names the node, and quotes none of its content.
+#[cold]
+fn missed_part(document: &Document, node: NodeId) -> Failure {
+    let (sign, named) = match document.node(node).kind {
+        NodeKind::Attribute => ("@", node),
+        NodeKind::Element | NodeKind::Root => ("", node),
+        _ => ("", document.node(node).parent),
+    };
+    let (local, uri) = (&document.name(named).local, &document.name(named).uri);
+    let namespace = if uri.is_empty() { "in no namespace".to_owned() } else { format!("in the namespace {uri}") };
+    let message = format!(
+        "sx:without would leave `{sign}{local}` ({namespace}) in the result, and its parts miss that node only because \
+         of a namespace or the start of a path. Write names as `{sign}*:{local}`, and begin each path with `//` or with \
+         the variable of the copied node"
+    );
+    Failure::dynamic("SXDY0001", message)
 }
 
 /// The event for a copy of `node` without the nodes `removed`, which are below it and in document order.

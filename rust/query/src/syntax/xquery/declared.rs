@@ -109,7 +109,7 @@ impl Parser<'_> {
 }
 
 /// Makes an expression read the document wherever it read the context item.
-fn at_document(expr: &mut Expr) {
+pub(super) fn at_document(expr: &mut Expr) {
     for (operand, has_own_focus) in expr.operands() {
         if !has_own_focus {
             at_document(operand);

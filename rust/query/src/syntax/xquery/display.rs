@@ -1,8 +1,8 @@
 //! Expressions as text that parses to the same expression.
 
 use super::ast::{
-    Axis, Clause, Comparison, ElementConstructor, ExactName, Expr, Flwor, Literal, Module, Name, NodeName, NodeTest,
-    Part, Path, SetOp, Slot, Step, TypeOp,
+    Axis, Clause, Comparison, ElementConstructor, ExactName, Expr, Flwor, Function, Literal, Module, Name, NodeName,
+    NodeTest, Part, Path, SetOp, Slot, Step, TypeOp,
 };
 use super::error::XQueryError;
 use super::parser::{PREDECLARED, StaticContext, parse};
@@ -138,6 +138,8 @@ impl<'e> Writer<'e> {
             }
             Expr::Path(path) => self.path(path),
             Expr::Filter(primary, predicates) => self.operand(primary) + &self.predicates(predicates),
+            // The parser adds the guard again.
+            Expr::Call(Function::Without, arguments) => format!("sx:without({})", self.list(&arguments[..2])),
             Expr::Call(function, arguments) => format!("{}({})", function.name(), self.list(arguments)),
             Expr::Element(element) => self.element(element),
             Expr::ComputedAttribute(name, value) => {

@@ -1,25 +1,14 @@
 //! Finds an `except` that is meant to remove nodes from inside the items on its left, as in `/* except //name`.
 //!
-//! The operator compares whole items, so the inner nodes stay in the result. This lint reads the syntax tree, because cells
+//! The operator compares whole items, so the inner nodes stay in the result. This check reads the syntax tree, because cells
 //! do not say whether a variable holds one node: `$all except $all/*` is correct if `$all` holds nested elements.
 
-use crate::ir::cells::ExprId;
-use crate::ir::display::Printer;
-use crate::syntax::xquery::ast::{Axis, Clause, Expr, NodeTest, SetOp, Slot, Step};
+use super::ast::{Axis, Clause, Expr, NodeTest, SetOp, Slot, Step};
 use std::collections::BTreeMap;
 
 /// Returns the operands of the first `except` whose right side selects nodes that the operator cannot remove.
-pub(super) fn find_ineffective(query: &Expr) -> Option<[&Expr; 2]> {
+pub(crate) fn find_ineffective(query: &Expr) -> Option<[&Expr; 2]> {
     Finder::default().find(query, Selection::single(Origin::Document, Kind::Unknown))
-}
-
-/// The warning about an `except`, given the cells of its operands.
-pub(super) fn warning(printer: Printer<'_>, operands: [ExprId; 2]) -> String {
-    let [left, right] = operands.map(|operand| printer.text(operand));
-    format!(
-        "`except` leaves out only whole items of `{left}`, so the nodes of `{right}` inside these items stay: to remove \
-         them, write `sx:without({left}, {right})`"
-    )
 }
 
 /// The single node at which a path starts.

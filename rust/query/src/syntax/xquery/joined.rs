@@ -30,8 +30,9 @@ pub(crate) fn parse_constructor<'t>(
 ) -> Result<Constructor, XQueryError> {
     let (_, first) = read(text, start, context, &[])?;
     let names: Vec<Name> = first.free.iter().map(|(name, _)| name.clone()).collect();
-    let (body, second) = read(text, start, context, &names)?;
+    let (mut body, mut second) = read(text, start, context, &names)?;
     let has_unchecked_pattern = second.check_computed_patterns(&body)?;
+    second.guard_redactions(&mut body)?;
     let module = Module {
         body,
         slots: second.constructed.len() as Slot,

@@ -176,13 +176,14 @@ impl<'t> Parser<'t> {
             return Err(self.error_at(XQueryErrorKind::Syntax, message, offset));
         }
         self.prolog()?;
-        let body = self.expression()?;
+        let mut body = self.expression()?;
         self.skip();
         if self.at < text.len() {
             return Err(self.unexpected("the end of the query or an operator"));
         }
         self.check_unused_declarations()?;
         let has_unchecked_pattern = self.check_computed_patterns(&body)?;
+        self.guard_redactions(&mut body)?;
         let second_document = self.document_uri.filter(|_| self.reads_context).map(Into::into);
         Ok(Module {
             body,

@@ -15,7 +15,7 @@ enum StepKind {
     Expr(Expr),
 }
 
-fn any_descendant() -> Step {
+pub(super) fn any_descendant() -> Step {
     Step::Axis { axis: Axis::DescendantOrSelf, test: NodeTest::Node, predicates: Vec::new() }
 }
 
