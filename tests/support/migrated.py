@@ -19,6 +19,8 @@ migrate = schema._upgrade
 """The real migrations."""
 BACK_TO_0031 = (
     "ALTER TABLE notification DROP COLUMN issued_id",
+    "ALTER TABLE document DROP COLUMN place",
+    "ALTER TABLE endpoint DROP COLUMN with_document",
     "ALTER TABLE store DROP COLUMN without_stream_up_to",
     "DROP INDEX sardonyx_notification_detached",
     "DROP INDEX sardonyx_notification_detached_id",

@@ -284,6 +284,8 @@ class EndpointState:
     """Until when its notifications are held for a digest, or by quiet hours."""
     reader_links: bool = False
     """Whether all its messages have links that open a match, or stop a subscription, without an API key."""
+    with_document: bool = False
+    """Whether the results of transformations and of joins with `SELECT` come with their documents."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ class EndpointRow(NamedTuple):
     endpoint_id: str
     destination: Destination
     options: Mapping[str, Any]
-    """The given values of `owner`, `reader_links` and the schedule; the other options keep their values."""
+    """The given values of `owner`, the `SWITCHES` and the schedule; the other options keep their values."""
     source: str
     """Where it came from, as `FILE:LINE`."""
     had_headers: bool = False
@@ -131,7 +131,7 @@ class _Import:
                     raise errors[row.endpoint_id]
                 schedule = self._schedule(row, before)
                 planner.check_names(row.endpoint_id, owner, owner in self._rows or scope.stored(owner) in known)
-                values = planner.columns(name, row.destination, schedule, before, row.options.get("reader_links"))
+                values = planner.columns(name, row.destination, schedule, before, row.options)
                 if values.get("confirmation", before and before.confirmation) == "unsent" and not may_ask:
                     unconfirmed.append(row)
                     continue

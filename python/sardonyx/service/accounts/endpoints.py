@@ -26,6 +26,7 @@ from sardonyx.store.service.delivery import endpoints, log
 from sardonyx.store.tenants import Holdings
 
 __all__ = [
+    "SWITCHES",
     "Planner",
     "ask_to_confirm",
     "notices_about",
@@ -38,6 +39,8 @@ __all__ = [
     "test",
 ]
 
+SWITCHES = ("reader_links", "with_document")
+"""The options of an endpoint that are off at first, and that None leaves as they are."""
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,100}")
 
 
@@ -60,7 +63,7 @@ async def put(
     account: Account, endpoint_id: str, url: str | None = None, *, secret: str | None = None, owner: str | None = None,
     headers: Mapping[str, str] | None = None, channel: str | None = None, recipient: str | None = None,
     digest_at: Sequence[str] = (), quiet_hours: str | None = None, time_zone: str | None = None, ask: bool = True,
-    only_first_secret: bool = False, reader_links: bool | None = None,
+    only_first_secret: bool = False, reader_links: bool | None = None, with_document: bool | None = None,
 ) -> EndpointState:  # fmt: skip
     """Make an endpoint, which gets notifications from now on, or change one, which goes on where it is.
 
@@ -69,12 +72,14 @@ async def put(
     another endpoint, which is told when this one does not work. `digest_at`, such as `["08:00"]`, and `quiet_hours`,
     such as `"22:00-07:00"`, are in the `time_zone`, by default that of the settings. Without `ask`, the caller
     calls `ask_to_confirm`. With `only_first_secret`, the result has no secret if it was a webhook before.
-    With `reader_links`, the links in messages to people need no API key; None keeps the setting.
+    With `reader_links`, the links in messages to people need no API key. With `with_document`, the results of
+    transformations and of joins with `SELECT` come with their documents. None keeps either setting.
     Raises `SettingsError`, and `QuotaError`, also for too many confirmation requests.
     """
     destination = Destination(url, secret, headers, channel, recipient)
     read_schedule = partial(Schedule.of, time_zone or account.stages.settings.time_zone, digest_at, quiet_hours)
-    state, had_secret = await _put(account, endpoint_id, destination, owner, read_schedule, reader_links)
+    switches = {"reader_links": reader_links, "with_document": with_document}
+    state, had_secret = await _put(account, endpoint_id, destination, owner, read_schedule, switches)
     state = replace(state, secret=None) if had_secret and only_first_secret else state
     if state.confirmation != "unsent" or not ask:
         return state
@@ -85,7 +90,7 @@ async def put(
 @_in_turn
 async def _put(
     account: Account, endpoint_id: str, destination: Destination, owner: str | None,
-    read_schedule: Callable[[], Schedule], reader_links: bool | None,
+    read_schedule: Callable[[], Schedule], switches: Mapping[str, Any],
 ) -> tuple[EndpointState, bool]:  # fmt: skip
     """The endpoint as it is now, and whether it was a webhook before."""
     name, stored_owner = account.scope.stored(endpoint_id), account.scope.stored(owner)
@@ -96,7 +101,7 @@ async def _put(
         known = {row.endpoint_id: row for row in endpoints.named(account.store, filter(None, (name, stored_owner)))}
         planner = Planner(account, prefix_in(name))
         planner.check_names(endpoint_id, owner, stored_owner in known)
-        values = planner.columns(name, destination, schedule, known.get(name), reader_links) | {"owner": stored_owner}
+        values = planner.columns(name, destination, schedule, known.get(name), switches) | {"owner": stored_owner}
         planner.take_room(values, known.get(name))
         tell_owner(account, name, stored_owner)  # first, as a quota may refuse it
         return values, known.get(name)
@@ -127,14 +132,13 @@ class Planner:
             raise SettingsError(f"owner is {owner[:200]!r}; it must be another endpoint")
 
     def columns(
-        self, name: str, destination: Destination, schedule: Schedule, row: Any, reader_links: bool | None
+        self, name: str, destination: Destination, schedule: Schedule, row: Any, options: Mapping[str, Any]
     ) -> dict[str, Any]:
         """What to write under a stored id; a new one has no `row`. Raises `SettingsError` and `QuotaError`."""
         if row is None and self._room is not None:
             self._room.require_one_more()
         values = columns_of(self._account.stages, name, destination, row and as_endpoint(row))
-        if reader_links is not None:
-            values["reader_links"] = reader_links
+        values |= {switch: options[switch] for switch in SWITCHES if options.get(switch) is not None}
         return values | {"changed_at": self._account.clock.now(), **schedule.columns()}
 
     def take_room(self, columns: Mapping[str, Any], row: Any) -> None:

@@ -12,6 +12,7 @@ from pydantic_core import to_json
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.service.accounts.destination import Destination
 from sardonyx.service.accounts.endpoint_imports import EndpointRow, Imported, Refused
+from sardonyx.service.accounts.endpoints import SWITCHES
 from sardonyx.service.api.models import EndpointFields, EndpointState
 from sardonyx.store import records
 from sardonyx.subscriptions.kinds import RowKind
@@ -77,7 +78,7 @@ def _row(name: str, cells: Mapping[str, str | None], source: str) -> EndpointRow
         raise ValueError(f"{first['loc'][0]}: {first['msg']}") from None
     destination = Destination(fields.url, fields.secret, fields.headers, fields.channel, fields.recipient)
     options = {key: given[key] for key in _OPTIONS if key in given}
-    options["reader_links"] = fields.reader_links
+    options |= {name: getattr(fields, name) for name in SWITCHES}
     return EndpointRow(name, destination, options, source, cells.get("header_names") not in (None, "", "[]"))
 
 

@@ -398,6 +398,11 @@ class EndpointFields(_Destination):
         description="For mail, chat or push: whether messages have links that open a match, or stop a subscription, "
         "without an API key. Null keeps the setting, which is off at first.",
     )
+    with_document: bool | None = Field(
+        default=None,
+        description="Whether the result of a transformation, or of a join with `SELECT`, comes with its document: its "
+        "payload, number, title and link. Null keeps the setting, which is off at first.",
+    )
 
 
 class EndpointState(_Destination):
@@ -405,6 +410,7 @@ class EndpointState(_Destination):
 
     endpoint_id: str = Field(description="Its name.")
     reader_links: bool = Field(default=False, description="Whether all its messages have links that need no API key.")
+    with_document: bool = Field(default=False, description="Whether the results of queries come with their documents.")
     cursor: Number = Field(description="The number of the last delivered notification.")
     waiting: Number = Field(description="Pending notifications; counted up to 10,000.")
     attempts: Number = Field(description="Consecutive failures.")

@@ -172,7 +172,7 @@ def router(service: Service) -> APIRouter:
             async with aclosing(in_parts(account.buffer, read_part, feed.ENTRIES)) as pages:
                 async for page in pages:
                     async with turn(request, account.document_size, *(each.document for each in page.notifications)):
-                        texts += await run_in_threadpool(feed.entries, account, page.notifications, base)
+                        texts += await run_in_threadpool(feed.entries, account, page.results_only(), base)
                     yield (texts, False) if page.next_bytes else ([*texts, feed.END], True)
                     texts = []
 

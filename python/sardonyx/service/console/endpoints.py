@@ -45,6 +45,7 @@ class _Fields:
     quiet_hours: Text = ""
     time_zone: Text = ""
     reader_links: Annotated[bool, Form()] = False
+    with_document: Annotated[bool, Form()] = False
 
     async def save(self, account: Account, endpoint_id: str) -> tuple[int, str] | None:
         """Create or change the endpoint; returns status and reason if that is refused."""
@@ -64,6 +65,7 @@ class _Fields:
                 quiet_hours=self.quiet_hours.strip() or None,
                 time_zone=self.time_zone.strip() or None,
                 reader_links=self.reader_links,
+                with_document=self.with_document,
                 **kind,
             )
         except (SettingsError, QuotaError) as error:

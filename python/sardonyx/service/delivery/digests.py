@@ -23,7 +23,7 @@ _TOKEN = re.compile(r"((?:[2-7][0-9a-f]){1,300})-([0-9]{1,18})-([0-9]{1,18})-([0
 def read(
     store: Store, endpoint_id: str, after: int, up_to: int, first: Sequence[int] = ()
 ) -> Iterator[StoredNotification]:
-    """An endpoint's notifications between two numbers, with ids as its tenant writes them. It blocks.
+    """An endpoint's notifications between two numbers, as it gets them. It blocks.
 
     Those of the numbers `first` come before the others.
     """
@@ -35,7 +35,8 @@ def read(
         if not (page.notifications or page.next_bytes):
             return
         most_bytes = max(_BYTES, page.next_bytes)
-        for each in page.notifications:
+        with_document = not page.chosen or any(row.with_document for row in endpoints.named(store, [endpoint_id]))
+        for each in page.notifications if with_document else page.results_only():
             after = each.number
             if after not in first:
                 yield without_prefix(each, prefix_in(endpoint_id))

@@ -21,6 +21,7 @@ from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.delivery.timed import fields_of
 from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
 from sardonyx.store import Store
+from sardonyx.store.reading.chosen_results import without_document
 from sardonyx.store.reading.pages import Page
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import EVERYTHING, Scope, prefix_in, without_prefix
@@ -51,10 +52,17 @@ class Entry:
     """A notification with its place in the log, and as JSON, which all who are told share."""
 
     def __init__(
-        self, notification: StoredNotification, prefix: str = "", size: int = 0, timestamp: datetime | None = None
+        self,
+        notification: StoredNotification,
+        prefix: str = "",
+        size: int = 0,
+        timestamp: datetime | None = None,
+        is_chosen: bool = False,
     ) -> None:
-        """`prefix` is that of the tenant who reads it, and `size` what it counts in a `Buffer`."""
+        """`prefix` is that of the tenant who reads it, and `size` what it counts in a `Buffer`. See `Page.chosen`."""
         self.size, self.timestamp = size, timestamp
+        self._is_chosen = is_chosen
+        self._hides_document = False
         self.notification = notification
         self.number = notification.number
         self._prefix = prefix
@@ -62,11 +70,17 @@ class Entry:
     @cached_property
     def shown(self) -> StoredNotification:
         """The notification with its ids as its reader writes them."""
-        return without_prefix(self.notification, self._prefix)
+        notification = without_document(self.notification) if self._hides_document else self.notification
+        return without_prefix(notification, self._prefix)
 
-    def read_by(self, prefix: str) -> Entry:
-        """The entry for the tenant of a prefix, or else for the operator."""
-        return Entry(self.notification, prefix, self.size, self.timestamp) if prefix else self
+    def read_by(self, prefix: str, with_document: bool) -> Entry:
+        """The entry for the tenant of a prefix, or else for the operator. A chosen result needs `with_document`."""
+        hides_document = self._is_chosen and not with_document
+        if not (prefix or hides_document):
+            return self
+        entry = Entry(self.notification, prefix, self.size, None if hides_document else self.timestamp)
+        entry._hides_document = hides_document
+        return entry
 
     @cached_property
     def json(self) -> bytes:
@@ -120,6 +134,8 @@ class Follower:
         """Old notifications up to this number were deleted before they were taken; whoever tells that sets it back."""
         self.needs_documents = False
         """Whether notifications come with their payloads, however large. Set it before the first `take`."""
+        self.with_document = True
+        """Whether the results of transformations and of joins with `SELECT` come with their documents."""
         self._deleted = deleted
         self._log = log
         self._key = key
@@ -190,7 +206,7 @@ class Follower:
                 self._queued.resize(self._queued.size - self._taken.size)
             if found:
                 self.position = found[-1].number
-                return [entry.read_by(self._prefix) for entry in found]
+                return [entry.read_by(self._prefix, self.with_document) for entry in found]
             if self._is_behind or self._inbox:
                 # That came while the store was read.
                 continue
@@ -249,7 +265,7 @@ class Follower:
                 return None
             self._taken.resize(size)
             page = await self._page(before, 1, page.next_bytes)
-        return next((entry.read_by(self._prefix) for entry in _entries(page)), None)
+        return next((entry.read_by(self._prefix, self.with_document) for entry in _entries(page)), None)
 
     def close(self) -> None:
         """Stop following."""
@@ -455,4 +471,4 @@ def _lacks_body(entry: Entry) -> bool:
 
 def _entries(page: Page) -> list[Entry]:
     sized = zip(page.notifications, page.sizes, strict=True)
-    return [Entry(each, size=size, timestamp=page.timestamps.get(each.number)) for each, size in sized]
+    return [Entry(each, "", size, page.timestamps.get(each.number), each.number in page.chosen) for each, size in sized]

@@ -73,6 +73,7 @@ class Worker:
         """The end of the last message that was dropped because it had matches of stopped alerts."""
         self._follower = log.follow(endpoint=progress.endpoint_id, after=max(progress.cursor, empty_up_to))
         self._follower.needs_documents = sender.sends_documents
+        self._follower.with_document = sender.row.with_document
 
     def when_due(self, call: Callable[[], object]) -> None:
         """Call something once, when `run` has something to do. That may be now, and is never if it is paused."""

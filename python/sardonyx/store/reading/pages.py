@@ -19,6 +19,7 @@ from sardonyx.store.contents import select_among
 from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.details import Details
 from sardonyx.store.joins.included_samples import number_in
+from sardonyx.store.reading.chosen_results import chosen_among, without_document
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.sizes import bytes_of
@@ -91,6 +92,12 @@ class Page:
     """By notification number, the time of each document whose payload is included."""
     faults: dict[int, str] = field(default_factory=dict)
     """By number, what the notifications lack whose times could not be read."""
+    chosen: set[int] = field(default_factory=set)
+    """The numbers of the notifications whose query has chosen all that a recipient may see."""
+
+    def results_only(self) -> list[StoredNotification]:
+        """The notifications, without the documents of the `chosen` ones."""
+        return [without_document(each) if each.number in self.chosen else each for each in self.notifications]
 
 
 @dataclass(slots=True)
@@ -160,6 +167,7 @@ def read_page(
             page.faults[row.number] = f"is delivered without the timestamp of its document, which {_NO_TIME}"
         elif payload and payload.timestamp:
             page.timestamps[row.number] = payload.timestamp
+    page.chosen = chosen_among(connection, page.notifications)
     return page
 
 

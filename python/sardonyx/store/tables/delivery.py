@@ -44,6 +44,7 @@ endpoint = Table(
     Column("held_until", MOMENT),
     Column("digest_up_to", NUMBER),
     Column("reader_links", Boolean, nullable=False, server_default=false()),
+    Column("with_document", Boolean, nullable=False, server_default=false()),
     Index("sardonyx_endpoint_unsubscribe_token", "unsubscribe_token"),
 )
 """Where the service delivers notifications: those up to the number `cursor` have arrived.
@@ -56,6 +57,7 @@ Requests are also signed with `former_secret` until `former_secret_expires_at`; 
 `digest_at` has times of day with spaces between them. Notifications wait for the schedule until `held_until`, and
 those up to `digest_up_to` are then sent as a digest. `link_secret` signs the links to what a digest leaves out,
 and to single matches. With `reader_links`, the messages of all subscriptions have links that need no API key.
+With `with_document`, the results of transformations and of joins with `SELECT` come with their documents.
 """
 
 index_by_tenant(endpoint, "endpoint_id", "endpoint_id")

@@ -1,0 +1,39 @@
+"""The results of transformations and of joins with `SELECT`, whose queries choose all that a recipient may see."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+
+import sqlalchemy as sa
+
+from sardonyx.store import tables
+from sardonyx.store.contents import select_among
+from sardonyx.store.records import StoredNotification
+
+__all__ = ["chosen_among", "without_document"]
+
+_DEFAULT_RESULT = "<result"
+_CONSTRUCTOR = re.compile(r"\bSELECT\s*[<(]", re.IGNORECASE)
+"""A comment after `SELECT` counts as a constructor too, which can only deliver less."""
+_subscription = tables.subscription.c
+_JOINS = sa.select(_subscription.subscription_id, _subscription.query).where(
+    _subscription.language == "xscl", _subscription.subscription_id.in_(sa.bindparam("keys", expanding=True))
+)
+
+
+def chosen_among(connection: sa.Connection, notifications: Sequence[StoredNotification]) -> set[int]:
+    """The numbers of the notifications that have a result, unless it is the default result of a join."""
+    results = [each for each in notifications if each.result is not None]
+    may_be_default = [each for each in results if (each.result or "").startswith(_DEFAULT_RESULT)]
+    joins = select_among(connection, _JOINS, {each.subscription_id for each in may_be_default})
+    without_select = {name for name, query in joins if not _CONSTRUCTOR.search(query)}
+    default = {each.number for each in may_be_default if each.subscription_id in without_select}
+    return {each.number for each in results} - default
+
+
+def without_document(notification: StoredNotification) -> StoredNotification:
+    """A notification without its document's content and number, and without the summary, which quotes a join's keys."""
+    details = notification.details and replace(notification.details, summary=None, document=None)
+    return replace(notification, document=None, payload=None, details=details)
