@@ -3,7 +3,7 @@
 from collections import Counter
 from datetime import UTC, datetime
 
-from sardonyx import Broker, Document, Subscription
+from sardonyx import Broker, BrokerSettings, Document, Subscription
 from sardonyx.routing import Network
 from tests.property.profiles import SEED, rounds
 from tests.routing.hops import told_by, travel
@@ -25,6 +25,13 @@ declare function local:without($nodes as node()*, $removed as node()*) as node()
             local:without(($node/@*, $node/node()), $removed)
         }
         default return $node
+};
+declare function local:checked($nodes as node()*, $removed as node()*, $in_any_namespace as node()*) as node()* {
+    if (some $node in $nodes satisfies
+        let $inside := $node/descendant-or-self::node()/(. | @*)
+        let $gone := $removed intersect $inside
+        return exists(($in_any_namespace intersect $inside)[empty(ancestor-or-self::node() intersect $gone)]))
+    then error() else local:without($nodes, $removed)
 };
 """
 
@@ -90,32 +97,38 @@ def random_document(pick: Pick) -> str:
     return f"{prolog}<root xmlns:q='urn:q' xmlns:p='urn:p' {default_namespace} id='0'>{content}</root>"
 
 
-def random_query(pick: Pick) -> str:
+def random_query(pick: Pick, *, for_saxon: bool = False) -> str:
+    """For Saxon, each call also gets its parts with names that match in every namespace."""
     paths = [pick.of(REMOVED) for _ in range(1 + pick.below(3))]
     separator = pick.of((" | ", ", "))
-    return pick.of(FORMS).format(
-        originals=pick.of(ORIGINALS),
-        from_context=f"({separator.join('.' + path for path in paths)})",
-        from_variable=f"({separator.join('$n' + path for path in paths)})",
-    )
+
+    def parts(start):
+        exact = f"({separator.join(start + path for path in paths)})"
+        return f"{exact}, {exact.replace('//img', '//*:img').replace('@id', '@*:id')}" if for_saxon else exact
+
+    return pick.of(FORMS).format(originals=pick.of(ORIGINALS), from_context=parts("."), from_variable=parts("$n"))
 
 
 @rounds(300, 10_000)
 def test_it_equals_a_recursive_function_in_saxon(count: int) -> None:
-    shortened_results = 0
+    shortened_results = missed_parts = 0
     for seed in range(SEED, SEED + count):
         pick = RandomPick(seed)
         query = random_query(pick)
         # After `/`, the order of nodes from different trees depends on the implementation. After `!`, it is defined.
-        body = query.replace("/sx:without", " ! sx:without").replace("sx:without", "local:without")
+        body = random_query(RandomPick(seed), for_saxon=True).replace("/sx:without", " ! sx:without")
+        body = body.replace("sx:without", "local:checked")
         recursive = saxon.Query(RECURSIVE_FUNCTION + body, NAMESPACES)
         for payload in (random_document(pick) for _ in range(4)):
             ours = engine.evaluate(query, payload, NAMESPACES)
             theirs = recursive.run(payload)
+            if (ours.error, theirs.error) == ("SXDY0001", "FOER0000"):
+                missed_parts += 1
+                continue
             assert ours.text is not None and theirs.text is not None, (query, payload, ours, theirs)
             assert saxon.same(ours.text, theirs.text, scopes=True), (query, payload, ours, theirs)
             shortened_results += 0 < len(ours.text) < len(payload)
-    assert shortened_results > count
+    assert shortened_results > count > missed_parts > 0
 
 
 @rounds(10, 500)
@@ -123,17 +136,21 @@ def test_all_strategies_give_the_results_of_the_evaluator(count: int) -> None:
     for seed in range(SEED, SEED + count):
         pick = RandomPick(seed)
         queries = {f"q{number}": random_query(pick) for number in range(40)}
-        rows = [{"subscription_id": key, "query": query, "namespaces": NAMESPACES} for key, query in queries.items()]
-        indexes = {strategy: engine.transformations(rows, strategy=strategy) for strategy in engine.STRATEGIES}
+        rows = [Subscription(key, query, "xquery", NAMESPACES) for key, query in queries.items()]
+        brokers = {strategy: Broker(BrokerSettings(strategy=strategy)) for strategy in engine.STRATEGIES}
+        assert not any(broker.register_many(rows).refused for broker in brokers.values())
         for payload in (random_document(pick) for _ in range(4)):
             expected = {
                 key: engine.evaluate(query, payload, NAMESPACES).text
                 for key, query in queries.items()
                 if engine.evaluate(f"exists({query})", payload, NAMESPACES).text == "true"
             }
+            failing = {key for key, query in queries.items() if engine.evaluate(query, payload, NAMESPACES).error}
             assert expected
-            for strategy, index in indexes.items():
-                assert dict(index.transform(payload)) == expected, (seed, strategy)
+            for strategy, broker in brokers.items():
+                report = broker.publish(payload)
+                assert {each.subscription_id: each.result for each in report} == expected, (seed, strategy)
+                assert {letter.subscription_id for letter in report.dead_letters} == failing, (seed, strategy)
 
 
 @rounds(300, 10_000)
