@@ -82,6 +82,8 @@ def test_random_streams(tmp_path, count, make):
                 met.update(advanced=both.advance(action.time_us).total())
             elif active and action.messages:
                 conflict = [replace(random.choice(earlier), xml=random.choice(earlier).xml)] if earlier else []
+                # A dead letter names only the id, so it must not fit two revisions of one batch.
+                conflict = [one for one in conflict if all(one.id != other.id for other in action.messages)]
                 batch = distinct([*action.messages, *conflict[: random.random() < 0.6]])
                 if seed % 3 == 0:
                     stream, read_us = random.choice((None, "S", "T")), random.choice(made.messages).timestamp_us

@@ -41,7 +41,8 @@ class Both:
         self.cluster.change(subscriptions)
 
     def publish(self, documents, as_table=False):
-        found, wanted = self.cluster.publish(documents, as_table), self.oracle.publish(documents)
+        found, accepted = self.cluster.publish_accepted(documents, as_table)
+        wanted = self.oracle.publish(accepted)
         assert (found - wanted, wanted - found) == ({}, {})
         assert as_table or self.cluster.counts["repetitions"] == self.oracle.report.repetitions
         return found

@@ -26,11 +26,11 @@ declare function local:without($nodes as node()*, $removed as node()*) as node()
         }
         default return $node
 };
-declare function local:checked($nodes as node()*, $removed as node()*, $in_any_namespace as node()*) as node()* {
+declare function local:checked($nodes as node()*, $removed as node()*, $loose as node()*, $own as xs:boolean) {
     if (some $node in $nodes satisfies
         let $inside := $node/descendant-or-self::node()/(. | @*)
         let $gone := $removed intersect $inside
-        return exists(($in_any_namespace intersect $inside)[empty(ancestor-or-self::node() intersect $gone)]))
+        return exists((($loose | $nodes/@*[$own]) intersect $inside)[empty(ancestor-or-self::node() intersect $gone)]))
     then error() else local:without($nodes, $removed)
 };
 """
@@ -98,13 +98,14 @@ def random_document(pick: Pick) -> str:
 
 
 def random_query(pick: Pick, *, for_saxon: bool = False) -> str:
-    """For Saxon, each call also gets its parts with names that match in every namespace."""
+    """For Saxon, a call also gets its parts in every namespace, and whether `./@*` means those of the copied nodes."""
     paths = [pick.of(REMOVED) for _ in range(1 + pick.below(3))]
     separator = pick.of((" | ", ", "))
 
     def parts(start):
         exact = f"({separator.join(start + path for path in paths)})"
-        return f"{exact}, {exact.replace('//img', '//*:img').replace('@id', '@*:id')}" if for_saxon else exact
+        loose = exact.replace("//img", "//*:img").replace("@id", "@*:id")
+        return f"{exact}, {loose}, {str(start == '.' and '/@*' in paths).lower()}()" if for_saxon else exact
 
     return pick.of(FORMS).format(originals=pick.of(ORIGINALS), from_context=parts("."), from_variable=parts("$n"))
 

@@ -247,6 +247,11 @@ def test_except_is_refused_in_the_constructor_of_a_join() -> None:
     assert "write `sx:without($r, $r//name)`" in refused.message
 
 
+@pytest.mark.parametrize("query", ["/r except p", "/r/(head | p) except //name", "/r/* except /r/@id"])
+def test_an_except_that_can_never_remove_a_node_is_refused(query):
+    assert "`except` leaves out only whole items" in refusal(query).message
+
+
 def test_a_stored_except_is_reported_as_refused():
     report = Broker().register_many([("q", "/r except //name", "xquery")], stored=True)
     assert [letter.subscription_id for letter in report.refused] == ["q"]

@@ -17,6 +17,7 @@ from tests.service.conftest import soon
 from tests.service.receiver import receiving
 from tests.service.tenants.conftest import site as site
 from tests.service.tenants.visitor import Visitor
+from tests.support.formats import alert, cancel
 
 CARD = "4111111111111111"
 PAIR = "/order[card->a][item->i] FOLLOWED BY{a = b, 1 h} /ship[card->b]"
@@ -91,3 +92,15 @@ def test_a_mail_its_links_and_a_feed(site, mailbox, count, with_document):
     feed = site.client.get("/v1/feed.atom?subscription_id=kinds").text
     assert "pens" in feed
     assert not re.search(f"{CARD}|/documents/", feed)
+
+
+def test_a_cancellation_and_an_exercise_keep_their_labels(site, mailbox):
+    owner = site.start(SimulatedClock(), channels={"mail": {"url": mailbox.url()}}, streams={"cap": {"profile": "cap"}})
+    owner.ok("PUT", "/v1/endpoints/ana", {"channel": "mail", "recipient": "ana@example.org"})
+    owner.subscribe("kinds", "//cap:info/cap:severity", endpoint="ana", stream="cap", language="xquery")
+    payloads = {"a": alert("a", ""), "c": cancel("c", "a"), "e": alert("e", "", status="Exercise")}
+    for count, (name, payload) in enumerate(payloads.items(), 1):
+        site.operator.publish("cap", name, payload)
+        until(lambda count=count: len(mailbox.mails) == count)
+    subjects = [mail["Subject"].removeprefix("Expired: ") for mail in mailbox.mails]
+    assert subjects == ["kinds: a", "Cancelled: kinds: c", "Exercise: kinds: e"]

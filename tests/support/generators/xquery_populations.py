@@ -79,7 +79,10 @@ class Overlapping:
         if choice < 17:
             return f"<w>{{({self.path('')})[{pick.of(('1', 'last()', '. = 10'))}]}}</w>"
         if choice < 18:
-            return f"<w>{{{self.path('')} {pick.of(('|', 'intersect', 'except'))} {self.path('')}}}</w>"
+            left, operator, right = self.path(""), pick.of(("|", "intersect", "except")), self.path("")
+            # An `except` whose right side can never be among its left side is refused.
+            operand = f"({left} intersect {right})" if operator == "except" else right
+            return f"<w>{{{left} {operator} {operand}}}</w>"
         if choice < 19:
             return f"<w>t{{{self.value('//i')}}}{{{self.path('')}}}</w>"
         return pick.of((self.path(""), f"<n>{{{self.value('//i')}}}</n>", f"<w><v/>{{{self.path('')}}}</w>"))

@@ -81,7 +81,9 @@ class Wide(Brokering):
         if choice < 20:
             left, right = self.nodes(depth - 1), self.nodes(depth - 1)
             operator = pick.of(("|", "union", "intersect", "except"))
-            return Path(f"({left.text} {operator} {right.text})", left.kind)
+            # An `except` whose right side can never be among its left side is refused.
+            operand = f"({left.text} intersect {right.text})" if operator == "except" else right.text
+            return Path(f"({left.text} {operator} {operand})", left.kind)
         if choice < 23:
             path = self.nodes(depth - 1)
             return Path(f"({path.text})[{self.predicate_of(path.kind, depth - 1)}]", path.kind, single=False)

@@ -11,7 +11,7 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 from sardonyx.inputs.encoding import as_text
 from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
 from sardonyx.service.delivery import timed
-from sardonyx.service.delivery.facts import summary
+from sardonyx.service.delivery.facts import summary, with_labels
 from sardonyx.store.records import StoredNotification
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ def entries(account: Account, notifications: Sequence[StoredNotification], base:
     for each in notifications:
         facts = account.stages.facts.facts_of(account.tenant_id, each)
         pair = account.stages.facts.pair_of(account.tenant_id, each)
-        title = timed.heading(each.details, pair.title if pair else facts.title or each.document_id)
+        title = timed.heading(each.details, pair.title if pair else facts.title or with_labels(facts, each.document_id))
         link = (facts.link or "").strip()
         if link.lower().startswith(("http://", "https://")):
             link = quote(link, safe=_IN_URLS)

@@ -36,8 +36,9 @@ from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredNotification, StoredSubscription
 from sardonyx.store.reference_data.alone import Alone
+from sardonyx.store.service.delivery import readers
 
-__all__ = ["FactsReader", "summary"]
+__all__ = ["FactsReader", "summary", "with_labels"]
 
 _UNKNOWN = Facts(None, None, None, None)
 _TITLE_CHARACTERS = 120
@@ -141,10 +142,21 @@ class FactsReader:
 
         Its headline takes the place of its title, unless a query has chosen what the recipient may see.
         """
+        if notification.result is not None and notification.document is None and notification.payload is None:
+            return self._status_of(tenant, notification)
         facts = self._facts_of(tenant, notification)
         if self._is_chosen(tenant, notification):
             facts = replace(facts, fields=(), headline=None)
         return _labelled(replace(facts, title=facts.headline or facts.title))
+
+    def _status_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
+        """For a result without its document: only whether that is cancelled, a test or an exercise, and its end."""
+        if self._population.profile(notification.stream) is None:
+            return _UNKNOWN
+        key = readers.notification_key(self._store, notification.number)
+        facts = self._facts_of(tenant, replace(notification, document=key and key.document))
+        end = facts.end if notification.result else None
+        return replace(_UNKNOWN, is_cancellation=facts.is_cancellation, status=facts.status, end=end)
 
     def _facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
         if (found := self._document_of(tenant, notification)) is None:
@@ -282,13 +294,15 @@ def _by_language(parts: Sequence[Facts]) -> list[str]:
 
 
 def _labelled(facts: Facts) -> Facts:
-    """A cancellation or an exercise may have the very words of a real alert."""
-    if facts.title is None:
-        return facts
+    return facts if facts.title is None else replace(facts, title=with_labels(facts, facts.title))
+
+
+def with_labels(facts: Facts, title: str) -> str:
+    """A title after the document's status. A cancellation or an exercise may have the very words of a real alert."""
     labels = [facts.status] if facts.status not in (None, "Actual") else []
-    if facts.is_cancellation and not facts.title.startswith(_UNTITLED):
+    if facts.is_cancellation and not title.startswith(_UNTITLED):
         labels.append("Cancelled")
-    return replace(facts, title=": ".join(filter(None, (*labels, facts.title))))
+    return ": ".join(filter(None, (*labels, title)))
 
 
 def summary(facts: Facts) -> str:

@@ -13,6 +13,7 @@ from sardonyx.profiles.display import written
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, TITLE_CHARACTERS, Item
 from sardonyx.service.contracts.transports import ReaderLinks, TransportContext
 from sardonyx.service.delivery import timed
+from sardonyx.service.delivery.facts import with_labels
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.delivery.passages import passage, spans
 from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json, web_link
@@ -53,7 +54,7 @@ def item_of(
     name, link = name or shown.subscription_id, web_link(facts.link) or ""
     if not (has_link := bool(link)):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
-    title = facts.title or ": ".join(filter(None, (name, _name(shown, payload, text))))
+    title = facts.title or with_labels(facts, ": ".join(filter(None, (name, _name(shown, payload, text)))))
     if records := (context.excerpt_of(tenant, shown) if shown.result is None and not searches else ""):
         has_more = len(text.splitlines()) > len(records.splitlines())
         text = f"{records}\n\nThe document:\n{text}" if has_more else records

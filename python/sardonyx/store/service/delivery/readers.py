@@ -92,8 +92,8 @@ def stop_secret(store: Store) -> str:
 
 
 def notification_key(store: Store, number: int) -> Any | None:
-    """The columns that identify a notification, and its `endpoint`, without reading its result."""
-    asked = sa.select(*_notification["number", "subscription_id", "document_id", "notified_at", "endpoint"])
+    """The columns that identify a notification, its `endpoint` and `document`, without reading its result."""
+    asked = sa.select(*_notification["number", "subscription_id", "document_id", "notified_at", "endpoint", "document"])
     with store.reading() as connection:
         return connection.execute(asked.filter_by(number=number)).first()
 

@@ -4,7 +4,7 @@ use super::arguments::{Call, type_error};
 use crate::library::{
     AttributeName, Event, Failure, Fragment, Function, Item, KEEPING, Outcome, PartialCopy, Sequence, Text,
 };
-use sardonyx_document::{Document, NodeId, NodeKind};
+use sardonyx_document::{Document, NodeId, NodeKind, XML_URI};
 use std::rc::Rc;
 
 impl<'a> Call<'a, '_, '_> {
@@ -76,7 +76,8 @@ impl<'a> Call<'a, '_, '_> {
     pub(super) fn partial_copies(&mut self) -> Outcome<Sequence<'a>> {
         let document = self.environment.document;
         let removed = self.sorted_nodes(1)?;
-        let guarded = self.sorted_nodes(2)?;
+        let mut guarded = self.sorted_nodes(2)?;
+        guarded.retain(|node| !is_standard_attribute(document, *node));
         let mut copies = Sequence::new();
         for item in self.take(0) {
             let original = self.node_of(&item)?;
@@ -103,6 +104,12 @@ impl<'a> Call<'a, '_, '_> {
         nodes.sort_unstable();
         Ok(nodes)
     }
+}
+
+/// Whether a node is an attribute such as `xml:id` or `xsi:type`, which nobody means by `@id` or `@type`.
+fn is_standard_attribute(document: &Document, node: NodeId) -> bool {
+    document.node(node).kind == NodeKind::Attribute
+        && matches!(&*document.name(node).uri, XML_URI | "http://www.w3.org/2001/XMLSchema-instance")
 }
 
 /// The first of `nodes` that is neither among the `removed` nodes nor below one. Both lists are in document order.

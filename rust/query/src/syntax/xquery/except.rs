@@ -75,17 +75,16 @@ impl<'e> Selection<'e> {
         self.kind != Kind::Leaf && self.origin == removed.origin && !self.is_at_any_depth && removed.depth > self.depth
     }
 
-    /// Whether `removed` searches at any depth for another kind of node than these elements.
+    /// Whether `removed` has another kind of node than these elements.
     fn differs_in_kind(self, removed: Selection<'_>) -> bool {
         let is_root_element = self.origin == Origin::Document && self.depth == 1 && !self.is_at_any_depth;
-        let differs = match (self.kind, removed.kind) {
+        match (self.kind, removed.kind) {
             (Kind::Element(_), Kind::Leaf) => true,
             (Kind::Element(Some(own_name)), Kind::Element(Some(removed_name))) => own_name != removed_name,
             // The root element could have the name, but nobody writes `/* except //name` to test that.
-            (Kind::Element(None), Kind::Element(Some(_))) => is_root_element,
+            (Kind::Element(None), Kind::Element(Some(_))) => is_root_element && removed.is_at_any_depth,
             _ => false,
-        };
-        differs && removed.is_at_any_depth
+        }
     }
 }
 
@@ -126,11 +125,14 @@ impl<'e> Finder<'e> {
     /// One path that leads too deep is enough. One path of another kind is not, because a list such as
     /// `//book[@draft] | //article[@draft]` may serve several left sides.
     fn is_ineffective(&self, left: &'e Expr, right: &'e Expr, focus: Selection<'e>) -> bool {
-        let Some(items) = self.selection(left, focus) else { return false };
         let paths = self.alternatives(right, focus);
-        let differs_in_kind = |path: &Option<Selection<'_>>| path.is_some_and(|nodes| items.differs_in_kind(nodes));
-        paths.iter().flatten().any(|nodes| items.is_above(*nodes))
-            || (!paths.is_empty() && paths.iter().all(differs_in_kind))
+        let keeps_all = |items: &Selection<'_>| {
+            let differs_in_kind = |path: &Option<Selection<'_>>| path.is_some_and(|nodes| items.differs_in_kind(nodes));
+            paths.iter().flatten().any(|nodes| items.is_above(*nodes))
+                || (!paths.is_empty() && paths.iter().all(differs_in_kind))
+        };
+        let lefts = self.alternatives(left, focus);
+        !lefts.is_empty() && lefts.iter().all(|items| items.as_ref().is_some_and(keeps_all))
     }
 
     /// Describes each member of a union or sequence, which may also be the last step of a path.

@@ -11,7 +11,7 @@ use super::except::find_ineffective;
 use super::parser::{Parsed, Parser};
 use super::paths::any_descendant;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The guards of a query may have so many expressions for each of its own, and [`SPARE_EXPRESSIONS`] more.
 const GROWTH: usize = 16;
@@ -135,6 +135,10 @@ impl Guards {
                     let is_let = matches!(clause, Clause::Let { .. });
                     let value = self.copy(value)?;
                     self.definitions.insert(*slot, Definition { value, focus, is_let });
+                } else if let Clause::GroupBy(grouping) = clause {
+                    for (slot, before) in &grouping.others {
+                        self.keep_definition(*slot, before)?;
+                    }
                 }
             }
         }
@@ -152,6 +156,21 @@ impl Guards {
             if guard != *parts {
                 self.renumber(&mut guard, &mut BTreeMap::new());
                 arguments.push(guard);
+            }
+        }
+        Some(())
+    }
+
+    /// `group by` binds each variable again. One that is equal in all tuples still has the nodes of its definition.
+    fn keep_definition(&mut self, slot: Slot, before: &Expr) -> Option<()> {
+        if let Expr::Variable(before) = before
+            && let Some(Definition { value, focus, is_let: true }) = self.definitions.get(before)
+        {
+            let mut variables = BTreeSet::new();
+            value.add_variables(&mut variables);
+            if variables.is_empty() {
+                self.expressions_left = self.expressions_left.checked_sub(size(value))?;
+                self.definitions.insert(slot, Definition { value: value.clone(), focus: *focus, is_let: true });
             }
         }
         Some(())
@@ -217,27 +236,58 @@ impl Guards {
             }
             Expr::Sequence(members) => return members.iter_mut().try_for_each(|each| self.add_starts(each, redaction)),
             Expr::Filter(items, _) | Expr::Combine(_, items, _) => return self.add_starts(items, redaction),
+            Expr::Flwor(flwor) => {
+                return flwor.clauses.iter_mut().try_for_each(|clause| match clause {
+                    Clause::For { sequence, .. } => self.add_starts(sequence, redaction),
+                    _ => Some(()),
+                });
+            }
             Expr::Path(own) => own,
             _ => return Some(()),
         };
-        let other = match &own.start {
-            // A path that cannot begin at the document is tried at every depth.
-            start if *start == Expr::Root || (*start == Expr::Context && redaction.focus == DOCUMENT) => {
-                let Step::Axis { axis: axis @ (Axis::Child | Axis::Attribute), test: NodeTest::Local(local), .. } =
-                    &own.steps[0]
-                else {
-                    return Some(());
-                };
-                let first = path(Expr::Root, [step(*axis, NodeTest::Local(local.clone()))]);
-                let anywhere = path(Expr::Root, std::iter::once(any_descendant()).chain(own.steps.iter().cloned()));
-                Expr::If(Box::new(first), Box::new(nothing()), Box::new(anywhere))
-            }
-            Expr::Context if *redaction.originals == Expr::Context => return Some(()),
-            Expr::Context => path(self.copy(redaction.originals)?, own.steps.iter().cloned()),
-            _ => return self.add_starts(&mut own.start, redaction),
-        };
-        *parts = union(std::mem::replace(parts, nothing()), other);
+        let others = self.other_starts(own, redaction)?;
+        self.add_starts(&mut own.start, redaction)?;
+        *parts = others.into_iter().fold(std::mem::replace(parts, nothing()), union);
         Some(())
+    }
+
+    fn other_starts(&mut self, own: &Path, redaction: &Redaction<'_>) -> Option<Vec<Expr>> {
+        let is_at_document = own.start == Expr::Root || (own.start == Expr::Context && redaction.focus == DOCUMENT);
+        let first = match &own.steps[0] {
+            Step::Axis { axis: axis @ (Axis::Child | Axis::Attribute), test, .. } => Some((*axis, test)),
+            Step::Axis { .. } if is_at_document => return Some(Vec::new()),
+            _ => None,
+        };
+        let unless = |found: Expr, other: Expr| Expr::If(Box::new(found), Box::new(nothing()), Box::new(other));
+        let named = first.filter(|(_, test)| matches!(test, NodeTest::Local(_) | NodeTest::Name(_)));
+        let mut others = Vec::new();
+        if let Some((axis, test)) = named {
+            let first_nodes = || path(own.start.clone(), [step(axis, test.clone())]);
+            if is_at_document {
+                // A path that cannot begin at the document is tried at every depth.
+                let steps = std::iter::once(any_descendant()).chain(own.steps.iter().cloned());
+                return Some(vec![unless(first_nodes(), path(Expr::Root, steps))]);
+            }
+            // The first step may name the node at which the path starts.
+            if axis == Axis::Child && own.steps.len() > 1 && matches!(own.start, Expr::Context | Expr::Variable(_)) {
+                let mut steps = own.steps.clone();
+                if let Step::Axis { axis, .. } = &mut steps[0] {
+                    *axis = Axis::SelfAxis;
+                }
+                others.push(unless(first_nodes(), path(own.start.clone(), steps)));
+            }
+        }
+        // A relative path may be meant to start at the copied nodes.
+        if own.start == Expr::Context && !matches!(redaction.originals, Expr::Context | Expr::Root) {
+            let from_originals = path(self.copy(redaction.originals)?, own.steps.iter().cloned());
+            let may_be_meant = is_at_document && first == Some((Axis::Child, &NodeTest::Any));
+            others.push(if may_be_meant {
+                unless(Expr::Path(Box::new(own.clone())), from_originals)
+            } else {
+                from_originals
+            });
+        }
+        Some(others)
     }
 
     /// Gives new slots to the variables that a guard binds.
