@@ -17,6 +17,7 @@ import tempfile
 import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -67,10 +68,17 @@ def send(admin: Administrator, turn: int, prefix: str = "") -> None:
     """
     first = {"order": f"<order><id>{turn}</id></order>", "memo": "<memo/>", "broken": "<order"}
     for partition, payloads in enumerate([first, {"ship": f"<ship><id>{turn - 1}</id></ship>"}]):
-        for name, payload in payloads.items():
-            key = f"{prefix}{name}-{turn}"
-            headers = {"timestamp": at(turn).isoformat(), "document-id": key}
-            admin.send(TOPIC, [(key, payload)], partition=partition, headers=headers)
+        records = [(f"{prefix}{name}-{turn}", payload) for name, payload in payloads.items()]
+        admin.send(TOPIC, records, partition=partition, headers={"timestamp": at(turn).isoformat()})
+
+
+def key_of(document_id: str) -> str:
+    """The key of a record that is named by its position or, as up to release 0.7.0, by that key."""
+    if not document_id.startswith(TOPIC):
+        return document_id
+    partition, offset = map(int, document_id.split("-")[-2:])
+    names = ["ship"] if partition else ["order", "memo", "broken"]
+    return f"{names[offset % len(names)]}-{offset // len(names)}"
 
 
 @asynccontextmanager
@@ -90,7 +98,8 @@ async def serving(settings: dict[str, Any]) -> AsyncIterator[Service]:
 async def _wait_for(service: Service, subscription_id: str, document_id: str) -> None:
     """Wait for a notification."""
     wanted = (subscription_id, document_id)
-    await soon(lambda: wanted in [(one.subscription_id, one.document_id) for one in service.notifications(limit=99)])
+    found = partial(service.notifications, limit=99)
+    await soon(lambda: wanted in [(one.subscription_id, key_of(one.document_id)) for one in found()])
 
 
 async def fill(admin: Administrator, settings: dict[str, Any], file: Path) -> None:
@@ -134,13 +143,13 @@ async def resume(admin: Administrator, settings: dict[str, Any]) -> dict[str, li
         async with _publishing(service, 2 * RECORDS_PER_TURN) if is_on_spark else nullcontext():
             await _wait_for(service, "shipped", "ship-4")
             await _wait_for(service, "average", "order-2")
-            await soon(lambda: "broken-4" in [one.document_id for one in service.dead_letters()])
+            await soon(lambda: "broken-4" in [key_of(one.document_id) for one in service.dead_letters()])
         return {
             "notifications": sorted(
-                [one.subscription_id, one.document_id, one.notification_id, one.result]
+                [one.subscription_id, key_of(one.document_id), one.notification_id, one.result]
                 for one in service.notifications(limit=99)
             ),
-            "dead letters": sorted([one.document_id, one.kind] for one in service.dead_letters()),
+            "dead letters": sorted([key_of(one.document_id), one.kind] for one in service.dead_letters()),
         }
 
 

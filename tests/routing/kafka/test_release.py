@@ -23,10 +23,12 @@ from sardonyx.routing.kafka.data.shard_worker import ShardWorker
 from sardonyx.routing.progress_reports import MATCHED, LinkReports, ProgressReport
 from sardonyx.routing.records import arrivals
 from tests.releases.archives import extract
+from tests.releases.stores import replace_in_store
 from tests.releases.writers import kafka as scenario
 from tests.releases.writers import prefilter, shards, site_deadlines
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.sharded_sites import running, set_shards
+from tests.service.conftest import soon
 from tests.service.process import serving
 from tests.support.databases import sql
 from tests.support.kafka_admin import Administrator
@@ -218,7 +220,41 @@ def test_publishing_continues_from_the_offsets_that_spark_left_in_the_store(
     for turn in range(3):
         spark_offsets.send(admin, turn, prefix="repeated-")
     found = asyncio.run(spark_offsets.resume(admin, spark_offsets.settings_of(admin, database, tmp_path, runs_on)))
-    assert found == json.loads((fixture / "expected.json").read_text())
+    expected = json.loads((fixture / "expected.json").read_text())
+    for row in (*found["notifications"], *expected["notifications"]):
+        if row[1].endswith(("-3", "-4")):
+            del row[2]  # a new record is named by its position, and the id of its notification follows that name
+    assert found == expected
+
+
+@pytest.mark.parametrize("has_offsets", [True, False])
+def test_a_keyed_topic_notifies_only_its_new_records(
+    cluster: tuple[str, kafka.Line], tmp_path: Path, has_offsets: bool
+) -> None:
+    """The last stored batch is read again; without any offsets, the whole topic is. The settings are the defaults."""
+    from tests.releases.writers import keyed_topic
+
+    async def resume() -> list[list[str]]:
+        async with keyed_topic.serving(keyed_topic.settings_of(admin, tmp_path)) as service:
+            await soon(lambda: keyed_topic.notifications(service)[-1][0] == new_ids[-1])
+            return keyed_topic.notifications(service)
+
+    fixture = FIXTURES / "30c70b4" / "keyed_topic"
+    admin = Administrator(cluster[0])
+    extract(fixture / "service.tar.xz", tmp_path)
+    store = tmp_path / "data" / "sardonyx.db"
+    admin.delete(*admin.topics() & {keyed_topic.TOPIC})
+    replace_in_store(store, keyed_topic.TOPIC_ID, keyed_topic.create_topic(admin))
+    assert sql(store, "SELECT mark FROM source_item WHERE source_id = 'kafka:offsets'") == [("[[0, 3]]",)]
+    if not has_offsets:
+        sql(store, "DELETE FROM source_item WHERE source_id = 'kafka:offsets'")
+    keyed_topic.send(admin, keyed_topic.ACKNOWLEDGED + keyed_topic.UNACKNOWLEDGED)
+    admin.send(keyed_topic.TOPIC, [("back", keyed_topic.OPEN)] * 2)
+    new_ids = [f"{keyed_topic.TOPIC}-0-{offset}" for offset in (7, 8)]
+    *old, first, second = asyncio.run(resume())
+    assert old == json.loads((fixture / "expected.json").read_text())["notifications"]
+    assert [first[0], second[0]] == new_ids
+    assert len({notification_id for _, notification_id in (*old, first, second)}) == len(old) + 2
 
 
 @pytest.mark.spark

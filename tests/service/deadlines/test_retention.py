@@ -20,6 +20,10 @@ from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, 
 from tests.support.databases import sql
 
 LIMITED = {name: {"keep_days": 30} for name in ("shop", "depot")}
+LOOK_BACKS = {
+    "preceded": "shop/order[id->a] NOT PRECEDED BY{a = b, 60 d} depot/ship[order->b]",
+    "around": UNSHIPPED.replace("1 min", "-60 d TO 40 d"),
+}
 
 
 def within(window):
@@ -295,3 +299,36 @@ def test_a_reply_that_the_quota_has_deleted_gives_no_false_alarm(rig, monkeypatc
     rig.idle(1)
     rig.clock.move(timedelta(days=30))
     assert [name for name, _ in reported(rig)] == ["o5"]
+
+
+@pytest.mark.parametrize("cause", ["pause", "edit", "lost snapshot"])
+@pytest.mark.parametrize("join", LOOK_BACKS)
+def test_an_earlier_partner_that_the_quota_has_deleted_gives_no_certain_alarm(rig, monkeypatch, join, cause):
+    """Only the last two of four earlier partners fit. The windows begin after the join's first document."""
+    monkeypatch.setattr(window_quotas, "_RUN_BYTES", 1)
+    rig.start(streams={"shop": {}, "depot": {"keep_days": 30}})
+    rig.become("acme", backlog_bytes=700)
+    rig.subscribe(LOOK_BACKS[join])
+    backdate(rig, tables.subscription.c.changed_at)
+    publish(rig, order(0))
+    rig.clock.move(timedelta(days=15))
+    for number in range(1, 5):
+        publish(rig, ship(number, 0))
+        rig.clock.move(timedelta(days=1))
+    if cause == "pause":
+        editing.pause(rig.account, "watch")
+    wait(rig, 35)
+    assert [name for name in stored(rig) if name in ("s1", "s2", "s3", "s4")] == ["s3", "s4"]
+    if cause == "pause":
+        editing.resume(rig.account, "watch")
+    elif cause == "edit":
+        rig.subscribe(LOOK_BACKS[join].replace("60 d", "59 d"))
+    else:
+        rig.stop()
+        sql(rig.folder / "data" / "sardonyx.db", "DELETE FROM sardonyx_join_snapshot")
+        rig.start()
+    rig.idle(1)
+    rig.clock.move(timedelta(days=10))
+    publish(rig, order(1), order(4), order(5))
+    rig.clock.move(timedelta(days=41))
+    assert [each for each in reported(rig) if each[0] != "o0"] == [("o1", "before_start"), ("o5", "before_start")]

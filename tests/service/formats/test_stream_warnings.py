@@ -2,9 +2,11 @@
 
 import json
 
+import pytest
 from fastapi.testclient import TestClient
 
-from sardonyx import Subscription
+from sardonyx import Document, Subscription
+from sardonyx.errors import InvalidFieldError
 from sardonyx.service import Service
 from sardonyx.store import Delivery
 from tests.support.formats import HERE
@@ -45,6 +47,14 @@ def test_an_area_needs_a_stream_with_areas(client: TestClient) -> None:
     rows = [{**draft, "id": "s", "area": AREA}, {**join, "id": "j", "query": join["query"].replace("/b", "cap/b")}]
     (refused,) = client.post("/v1/subscriptions", json=rows).json()["refused"]
     assert (refused["subscription_id"], REFUSAL in refused["message"]) == ("s", True)
+
+
+def test_trials_in_python_refuse_an_area_without_effect(service: Service) -> None:
+    draft = Subscription("s", "/a", stream="ubl")
+    with pytest.raises(InvalidFieldError, match=REFUSAL):
+        service.backtest(draft, area=HERE)
+    with pytest.raises(InvalidFieldError, match=REFUSAL):
+        service.explain(draft, Document("d", "<a/>", "ubl"), area=HERE)
 
 
 def test_a_stored_area_may_stay_but_not_change(client: TestClient, service: Service) -> None:

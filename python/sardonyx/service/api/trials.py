@@ -42,7 +42,7 @@ def router() -> APIRouter:
     @routes.post("/explain", response_model=TimedExplanationState | ExplanationState, responses=documented(404))
     async def explain(account: Caller, request: Request, question: Question) -> Any:
         """Why a document does or does not satisfy a subscription, part by part. Nothing changes."""
-        area = _area(account, question.area, question.draft)
+        area = _area(question.area)
         documents = [_document(question, "document", question.arrival)]
         documents += (_document(each, f"document {place}") for place, each in enumerate(question.others, 2))
         async with turn(request, account.stored_bytes, documents):
@@ -70,7 +70,7 @@ def router() -> APIRouter:
         """Which of the newest stored documents an unregistered subscription would have matched. Nothing changes."""
         draft = test.draft.subscription("draft")
         found = account.backtest(
-            draft, documents=test.documents, area=_area(account, test.area, test.draft), payloads=False
+            draft, documents=test.documents, area=_area(test.area), payloads=False
         )
         days = [{"day": day, "tried": tried, "matched": matched} for day, (tried, matched) in found.per_day.items()]
         fields = {name: getattr(found, name) for name in BacktestState.model_fields}
@@ -98,11 +98,5 @@ def _document(given: Question | OtherDocument, name: str, arrival: datetime | No
     return Document(name, given.payload, given.stream, given.timestamp, arrival=arrival)
 
 
-def _area(account: Account, area: dict[str, Any] | None, draft: Draft | None) -> str | None:
-    """The area of a draft as text. Raises `InvalidFieldError` if registration would."""
-    if area is None or draft is None:
-        return None
-    stream = None if draft.language == "xscl" else draft.stream  # the blocks of a join may name other streams
-    if reason := account.area_refusal(stream and account.scope.stored_stream(stream)):
-        raise InvalidFieldError(reason)
-    return json.dumps(area)
+def _area(area: dict[str, Any] | None) -> str | None:
+    return None if area is None else json.dumps(area)

@@ -13,7 +13,7 @@ from sardonyx.service.accounts.plain_words import is_always_true, misunderstandi
 from sardonyx.service.console.rendering import counted
 from sardonyx.store.records import Backtest
 
-__all__ = ["Offer", "ignored_area", "offer_of", "remarks", "search_instead", "why_none"]
+__all__ = ["Offer", "effective_area", "ignored_area", "offer_of", "remarks", "search_instead", "why_none"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,9 +31,14 @@ def offer_of(draft: Subscription, has_matches: bool) -> Offer | None:
     return Offer(warning, words_of(draft)) if warning or is_always_true(draft) else None
 
 
+def effective_area(account: Account, draft: Subscription, area: str | None) -> str | None:
+    """The area for a backtest; None if it cannot apply, which `ignored_area` explains."""
+    return None if area is None or account.draft_area_refusal(draft) else area
+
+
 def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:
     """A note if the stream has no areas. Saving refuses a new area then, but a stored one may have lost its profile."""
-    found = None if area is None else account.area_refusal(draft.stream and account.scope.stored_stream(draft.stream))
+    found = None if area is None else account.draft_area_refusal(draft)
     return [] if found is None else [f"Note: {found}"]
 
 

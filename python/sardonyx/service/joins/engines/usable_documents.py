@@ -37,7 +37,11 @@ def first_usable_arrival(
 def first_usable_arrival_of(
     index: _core.Index, name: str, complete_since: Mapping[str, datetime], now: datetime, quota_floor: datetime | None
 ) -> datetime | None:
-    """As `first_usable_arrival`, for one running join with the joins that publish to it."""
+    """As `first_usable_arrival`, for one running join with the joins that publish to it.
+
+    If the quota has deleted earlier partners, a join that looks back begins after these. Its engine then marks each
+    absence whose window starts before that beginning.
+    """
     if not complete_since or (outline := outline_of(index, name)) is None or not outline.is_absence:
         return None
     chain = {name}
@@ -46,4 +50,9 @@ def first_usable_arrival_of(
         chain = add_publishers(index, copies, [name])
     streams = {stream for link in chain if (own := outline_of(index, link)) is not None for stream in own.streams}
     start_us = to_microseconds(now) - sum(reach_us(index, link) for link in chain)
-    return first_usable_arrival(complete_since, streams, start_us, None if outline.looks_back else quota_floor)
+    of_partners = streams if outline.reads_derived else outline.streams[-1:]
+    arrivals = (
+        first_usable_arrival(complete_since, streams, start_us, None if outline.looks_back else quota_floor),
+        first_usable_arrival(complete_since, of_partners, start_us, quota_floor),
+    )
+    return max(filter(None, arrivals), default=None)

@@ -33,9 +33,14 @@ _FIRST_ROWS = 500
 """The rows that are read of a stream in which nothing has expired."""
 _UNFINISHED = (tables.waiting_document, tables.notification_batch, tables.held_notification)
 
-_document, _told, _unjoined = tables.document.c, tables.notification.c, tables.pipeline_document.c
-_letter, _attempt = tables.dead_letter.c, tables.attempt.c
-_outline, _sample, _key = tables.alert_outline.c, tables.sample.c, tables.document_key.c
+_document = tables.document.c
+_told = tables.notification.c
+_unjoined = tables.pipeline_document.c
+_letter = tables.dead_letter.c
+_attempt = tables.attempt.c
+_outline = tables.alert_outline.c
+_sample = tables.sample.c
+_key = tables.document_key.c
 
 
 def delete_dead_letter(store: Store, dead_letter: int) -> None:
