@@ -15,11 +15,12 @@ from pydantic import TypeAdapter, ValidationError
 from sardonyx import _core
 from sardonyx.errors import DocumentError, NotWellFormedError, SardonyxError
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.naming import contents_of, is_envelope
 from sardonyx.profiles.regions import AreaBlock, Region
-from sardonyx.publishing.identity import Incoming, content_of, fingerprint
+from sardonyx.publishing.identity import Incoming, content_of
 from sardonyx.settings import Limits
 from sardonyx.store.once import digest_of
 from sardonyx.store.outlines import OutlineRow

@@ -209,7 +209,7 @@ class Maintenance:
             return
         if (started_at := self._started_at) is not None:
             self._started_at = None
-            # What has expired while the service was down gets the time until the next run to be polled.
+            # Readers may poll until the next run for notifications that have expired while the service was down.
             await self._delete_old(started_at, _RUN_SECONDS, is_start=True)
         if self._must_resume:
             await self._delete_old(self._stages.clock.now(), _RUN_SECONDS, is_resumed=True)

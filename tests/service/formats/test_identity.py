@@ -7,8 +7,8 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Document
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service import Service
 from tests.service.formats.conftest import Driver

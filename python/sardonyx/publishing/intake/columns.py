@@ -16,10 +16,11 @@ from sardonyx._core import concatenated, content_ids
 from sardonyx.inputs.columns import DocumentColumns, stretches
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.given_times import TimeForm, form_of
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.model import Document, to_microseconds
 from sardonyx.profiles import Profile
 from sardonyx.profiles.columns import stated_ids
-from sardonyx.publishing.identity import LONGEST_STEM, Incoming, ProfileOf, facts_of, fingerprint, longer_id
+from sardonyx.publishing.identity import LONGEST_STEM, Incoming, ProfileOf, facts_of, longer_id
 from sardonyx.publishing.references import References
 from sardonyx.settings import Limits
 

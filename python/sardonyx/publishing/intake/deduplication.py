@@ -10,16 +10,9 @@ from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.inputs.trimmed import untrimmed
+from sardonyx.inputs.trimmed import fingerprint, untrimmed
 from sardonyx.model import Document
-from sardonyx.publishing.identity import (
-    Incoming,
-    content_of,
-    disambiguate,
-    facts_of,
-    fingerprint,
-    has_content_of,
-)
+from sardonyx.publishing.identity import Incoming, content_of, disambiguate, facts_of, has_content_of
 from sardonyx.publishing.intake.policy import FILES, Policy
 from sardonyx.publishing.references import UNSTORED, References
 from sardonyx.store.lookup import Found

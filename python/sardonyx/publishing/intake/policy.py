@@ -21,7 +21,7 @@ class Policy(NamedTuple):
     has_final_ids: bool = False
     """Whether a source's other content under a stored id is a duplicate, instead of getting a hash added to its id."""
     finds_retries: bool = False
-    """Whether a payload that is stored whole under its id or hash is a duplicate, whatever id it would get now."""
+    """Whether a payload that is stored whole under its id or hash is a duplicate, even if it would get another id."""
     skips_stored_contents: bool = False
     """Whether contents are left out that are stored inside an envelope of the same name. Otherwise they are left out
     only if their message is delivered again."""

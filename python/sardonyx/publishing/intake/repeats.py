@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.inputs.trimmed import forms
+from sardonyx.inputs.trimmed import fingerprint, forms
 from sardonyx.model import Document
-from sardonyx.publishing.identity import Incoming, content_id, fingerprint, incoming, shortened
+from sardonyx.publishing.identity import Incoming, content_id, incoming, shortened
 from sardonyx.publishing.intake.deduplication import not_published_whole
 from sardonyx.publishing.references import References, Streams
 from sardonyx.store import Store

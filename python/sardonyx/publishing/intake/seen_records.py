@@ -162,7 +162,7 @@ class SeenRecords(ABC):
         return True
 
     def save(self) -> int:
-        """Call it when all new records are published. Returns what `on_reformatted` gets."""
+        """Call it when all new records are published. Returns the count for `on_reformatted`."""
         seen.note(self._store, self._source, self._unsaved)
         count = self._reformatted
         if self._on_reformatted is not None:

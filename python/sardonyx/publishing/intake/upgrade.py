@@ -1,4 +1,4 @@
-"""`FormerIds`: recognises what a release up to 0.7.0 has stored under a hash of its content, or under a Kafka key."""
+"""`FormerIds`: recognises documents that a release up to 0.7.0 has stored under their hashes or Kafka keys."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class FormerIds:
         return True
 
     def consumed(self, records: Sequence[tuple[Document, datetime]]) -> list[bool]:
-        """Whether the store has these very records, which come with their keys as ids and with their own times.
+        """Whether the store has these very records, which come with their keys as ids and with the times of sending.
 
         An equal record with the same key is another event if it was sent later.
         """

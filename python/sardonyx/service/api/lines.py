@@ -87,13 +87,14 @@ def read_columns(
 
 
 def _fields_of_lines(body: bytes, most_lines: int) -> list[pa.Array] | None:
-    """The payloads, ids, times and keys. The core reads three fields, so a body has either ids or keys here."""
-    if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is not None:
-        return [*found, pa.nulls(len(found[0]), pa.large_string())]
-    if (found := json_lines(body, ("payload", "idempotency_key", "timestamp"), most_lines)) is not None:
-        texts, keys, moments = found
-        return [texts, pa.nulls(len(texts), pa.large_string()), moments, keys]
-    return None
+    """The payloads, ids, times and keys. The core reads three fields: keys if the first line has one, or else ids."""
+    has_keys = body.find(b'"idempotency_key"', *next(_spans(body), (0, 0))) >= 0
+    found = json_lines(body, ("payload", "idempotency_key" if has_keys else "document_id", "timestamp"), most_lines)
+    if found is None:
+        return None
+    texts, names, moments = found
+    missing = pa.nulls(len(texts), pa.large_string())
+    return [texts, missing, moments, names] if has_keys else [texts, names, moments, missing]
 
 
 def _read_times(

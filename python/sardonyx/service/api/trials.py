@@ -15,12 +15,10 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
-from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.description import operation_id
 from sardonyx.service.api.models import (
     BacktestState,
     DeadlinesState,
-    Draft,
     ExplanationState,
     OtherDocument,
     Question,
@@ -69,9 +67,7 @@ def router() -> APIRouter:
     def backtest(account: Caller, test: Test) -> Any:
         """Which of the newest stored documents an unregistered subscription would have matched. Nothing changes."""
         draft = test.draft.subscription("draft")
-        found = account.backtest(
-            draft, documents=test.documents, area=_area(test.area), payloads=False
-        )
+        found = account.backtest(draft, documents=test.documents, area=_area(test.area), payloads=False)
         days = [{"day": day, "tried": tried, "matched": matched} for day, (tried, matched) in found.per_day.items()]
         fields = {name: getattr(found, name) for name in BacktestState.model_fields}
         fields["blocks"] = list(found.blocks)

@@ -313,7 +313,7 @@ class Upload:
             self._has_hashed_ids |= not self.is_lines
             return self._read(document, "")
         key = line_key or self._request_key
-        name = event_name(payload, key and f"{self._owner}\n{key}\n{'' if line_key else position}")
+        name = event_name(payload, key and "".join(self._retry_key_parts(key, "" if line_key else str(position))))
         if key and intake.former_ids.may_know(key):
             hashed = self._read(document, "")
             if intake.former_ids.uploaded(hashed, key, name):
@@ -369,10 +369,14 @@ class Upload:
         if not given.ids.null_count:
             return None
         if not line_keys.filter(given.ids.is_null()).null_count:
-            return concatenated([f"{self._owner}\n", line_keys.fill_null(""), "\n"])
+            return concatenated(self._retry_key_parts(line_keys.fill_null(""), ""))
         if self._request_key is None:
             return None
-        return concatenated([f"{self._owner}\n{self._request_key}\n", numbers(0, len(given)).cast(pa.large_string())])
+        return concatenated(self._retry_key_parts(self._request_key, numbers(0, len(given)).cast(pa.large_string())))
+
+    def _retry_key_parts[Text: str | pa.Array](self, key: Text, position: Text) -> list[str | Text]:
+        """The `retry_key` of `event_name` in parts, which stored ids depend on. A line's key has no position."""
+        return [f"{self._owner}\n", key, "\n", position]
 
     def _is_final(self, document_id: str | None, payload: bytes | str) -> bool:
         """Whether intake has nothing to decide, because the publisher gave the id and there is no envelope."""

@@ -167,7 +167,7 @@ class FolderSource(Source):
         """None once `_prefix` is known."""
         is_compared = settings.record is not None and settings.skip_repeated_records is not False
         self._compares_files = is_compared and (self._has_messages or not self._compares_by_file)
-        """Whether each file needs a batch of its own: it follows the previous file, or the runner compares it."""
+        """Whether each file needs a separate batch: it follows the previous file, or the runner compares it."""
         self._remembered = self._seen or (SnapshotRecords(own, key, has_events=has_events) if is_compared else None)
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}

@@ -24,7 +24,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
-from sardonyx.service.console.hints import effective_area, ignored_area, remarks, why_none
+from sardonyx.service.console.hints import ignored_area, remarks, why_none
 from sardonyx.service.console.picker import Picker
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
@@ -435,7 +435,7 @@ class Form:
             ignored = ignored_area(account, draft, alert.area)
             area = None if ignored else alert.area
             with account.metered():
-                found = answer.backtest = account.backtest(draft, area=effective_area(account, draft, area), payloads=False)
+                found = answer.backtest = account.backtest(draft, area=area, payloads=False)
                 words = alert.words if isinstance(alert, Alert) else ""
                 answer.previews = list(previews(account, found.documents[:_SHOWN], words))
                 misleading = cautions(alone(account, draft), "draft", draft.query)

@@ -13,7 +13,7 @@ from sardonyx.service.accounts.plain_words import is_always_true, misunderstandi
 from sardonyx.service.console.rendering import counted
 from sardonyx.store.records import Backtest
 
-__all__ = ["Offer", "effective_area", "ignored_area", "offer_of", "remarks", "search_instead", "why_none"]
+__all__ = ["Offer", "ignored_area", "offer_of", "remarks", "search_instead", "why_none"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,11 +29,6 @@ def offer_of(draft: Subscription, has_matches: bool) -> Offer | None:
     """None for a query that does what it seems to do, such as the name of a root element that documents have."""
     warning = misunderstanding(draft, has_matches)
     return Offer(warning, words_of(draft)) if warning or is_always_true(draft) else None
-
-
-def effective_area(account: Account, draft: Subscription, area: str | None) -> str | None:
-    """The area for a backtest; None if it cannot apply, which `ignored_area` explains."""
-    return None if area is None or account.draft_area_refusal(draft) else area
 
 
 def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:

@@ -21,7 +21,7 @@ from sardonyx.service.console import joins
 from sardonyx.service.console.alert_list import rows_of
 from sardonyx.service.console.charts import RangeName, axis_of
 from sardonyx.service.console.drawing import drawn
-from sardonyx.service.console.hints import effective_area, ignored_area, offer_of, why_none
+from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.notices.notices import TIE, has_tie
 from sardonyx.service.rules import (
@@ -57,7 +57,7 @@ def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | N
     if known.suspended_at is not None:
         return None, None
     try:
-        area = effective_area(account, known.subscription, known.area)
+        area = None if ignored_area(account, known.subscription, known.area) else known.area
         backtest = account.backtest(known.subscription, area=area, payloads=False, with_samples=False)
         backtest = replace(backtest, open_deadlines=None)  # the page shows those of the running join
         return backtest, why_none(account, known.subscription, known.area, backtest, with_samples=False)

@@ -39,7 +39,7 @@ from sardonyx.service.accounts.editing import edit
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
-from sardonyx.service.console.hints import Offer, effective_area, ignored_area, offer_of, search_instead, why_none
+from sardonyx.service.console.hints import Offer, ignored_area, offer_of, search_instead, why_none
 from sardonyx.service.console.picker import Picker
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, lines
@@ -357,7 +357,7 @@ class Trial:
             if ignored := ignored_area(self._account, draft, area):
                 area = None
             if draft.query:
-                answer.backtest = self._account.backtest(draft, area=effective_area(self._account, draft, area), payloads=False)
+                answer.backtest = self._account.backtest(draft, area=area, payloads=False)
                 answer.offer = offer_of(draft, answer.backtest.matched > 0)
                 by_itself = alone(self._account, self._account.complete(draft))
                 answer.cautions = [*cautions(by_itself, draft.subscription_id, draft.query), *ignored]

@@ -14,9 +14,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.profiles import Profile
 from sardonyx.profiles.listing import KeyReader, numbers_and_days
-from sardonyx.publishing.identity import fingerprint
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.store.columns import new_numbers
 from sardonyx.store.reading.history import last_document

@@ -62,7 +62,7 @@ def report_shortened(conditions: Conditions, subscription_ids: Sequence[str]) ->
 def report_holders(
     store: Store, conditions: Conditions, limits: Limits, owed: Owed, exported_up_to: int | None
 ) -> None:
-    """After a complete run of retention, name whatever keeps expired documents. It blocks."""
+    """After a complete run of retention, name each holder of expired documents. It blocks."""
     reported = {key.stream for key in conditions.all() if key.kind == _HELD}
     for stream in {*limits.keep_days, *reported}:
         texts = _holders(store, limits, owed, stream, exported_up_to)

@@ -253,7 +253,7 @@ def _may(connection: sa.Connection, table: sa.Table, *privileges: str) -> bool:
 
 
 def installation_lags(database: Database) -> bool:
-    """Whether PostgreSQL matches what others insert, and `sardonyx.relational.update` has work to do."""
+    """Whether PostgreSQL matches inserted documents, and `sardonyx.relational.update` has work to do."""
     if database.engine.dialect.name != "postgresql":
         return False
     with database.reading() as connection:

@@ -13,9 +13,9 @@ from sardonyx.errors import SardonyxError
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.feeds.entries import COUNTERS
 from sardonyx.inputs.feeds.formats import ENTRIES, evaluate
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.profiles import Profile
 from sardonyx.profiles.profile import read_time
-from sardonyx.publishing.identity import fingerprint
 
 __all__ = ["ENTRY", "Article", "may_be_warning"]
 

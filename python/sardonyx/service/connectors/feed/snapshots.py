@@ -1,4 +1,4 @@
-"""`Snapshots`: compares the documents of a response with those of the previous response."""
+"""`Snapshots`: finds the documents of a response that the previous response lacked."""
 
 from __future__ import annotations
 

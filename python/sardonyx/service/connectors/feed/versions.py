@@ -62,5 +62,5 @@ class Versions:
 
 
 def _identity(article: Article) -> str:
-    """What the versions of an entry share; empty if nothing."""
+    """The id or name that the versions of an entry share; empty if there is none."""
     return "" if article.is_anonymous else article.stated_id or article.name or ""

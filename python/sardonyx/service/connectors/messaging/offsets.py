@@ -8,7 +8,7 @@ from collections import deque
 from datetime import UTC, datetime
 from typing import Any, Literal
 
-from sardonyx.publishing.identity import fingerprint
+from sardonyx.inputs.trimmed import fingerprint
 
 __all__ = ["StreamOffset"]
 

@@ -17,7 +17,7 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable
 from itertools import chain
 
-from sardonyx.publishing.identity import fingerprint
+from sardonyx.inputs.trimmed import fingerprint
 
 __all__ = ["RECENT", "Redeliveries", "new_name"]
 

@@ -283,7 +283,7 @@ class JoinMemory(ABC):
         return None
 
     def _rebuild(self, owners: Collection[str]) -> None:
-        """Make states from the stored documents and advances. Each join meets those after its beginning."""
+        """Make states from the stored documents and advances. Each join meets them from its beginning on."""
         joins = {owner: self._registrations(owner) for owner in owners}
         first = {owner: min(each.changed_at for each in own) for owner, own in joins.items() if own}
         start = history.last_document(self._store, before=min(first.values(), default=None))

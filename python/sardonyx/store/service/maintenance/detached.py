@@ -53,7 +53,7 @@ _LETTERS = sa.select(
 
 
 def details_of(text: str | None) -> Details | None:
-    """The details of a notification; None if it has none, or if another program has written unreadable ones."""
+    """The details of a notification; None if it has none, or if another program has made them unreadable."""
     try:
         return Details.of(text) if text else None
     except ValueError:
@@ -76,7 +76,7 @@ class Detached:
         self._delete_expired(_letter.number, _LETTERS)
 
     def delete_notifications(self, *, keeps_uncounted: bool) -> None:
-        """Delete the expired alarms and notifications of derived documents, except for the undelivered ones."""
+        """Delete the expired alarms and notifications of derived documents, unless they are undelivered."""
         is_counted = _notification.number <= cursor_of(tables.notification) if keeps_uncounted else sa.true()
         self._delete_expired(_notification.number, _NOTIFICATIONS.where(is_counted), delete_notifications)
         if not self._owed.has_spans(tables.derived_document):

@@ -63,7 +63,7 @@ def hull(numbers: Iterable[int]) -> tuple[int, int] | None:
 
 
 class Owed:
-    """What the runs of retention have found, so that a stalled endpoint's backlog is read once a day, not in each run.
+    """The owed rows that retention has found, so that a stalled endpoint's backlog is read only once a day.
 
     Delivery is in order. So when an endpoint's oldest undelivered notification changes, only the spans that depend on
     the numbers in between are forgotten. The threads of one run may call `remember` and `note_holders` at once.

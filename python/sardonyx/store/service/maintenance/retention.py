@@ -75,8 +75,8 @@ def delete_old(
     Beyond its `backlog_bytes`, which are by prefix, a tenant loses its oldest undelivered notifications. Their
     endpoints are added to `gaps`, each with the number of the last one; those are there also after an error.
 
-    Documents after the number `up_to` stay. With `is_start`, so does whatever has a notification without an endpoint,
-    which a reader may yet ask for, and so do the keys of `once_per`, which all have to be read.
+    Documents after the number `up_to` stay. With `is_start`, so does a document with a notification without an
+    endpoint, which a reader may yet ask for, and so do the keys of `once_per`, which all have to be read.
     `spared` is called in each step, on any thread, for the numbers of further documents that must stay.
     With `keeps_uncounted`, whatever the counters of the charts have not reached stays too.
     If the disk is full, deleted content is not overwritten with zeros.
@@ -194,12 +194,12 @@ class _Documents:
     keeps_uncounted: bool
 
     def steps(self, stream: str, before: datetime) -> Iterator[Step]:
-        """Ranges of a stream's numbers, without those that are known to be held. Each begins where the last one ended.
+        """Ranges of a stream's numbers, without the ranges known to be held. Each begins where the last one ended.
 
         Between two held ranges, and after the last, they go on until a page has no expired document.
         """
         batches = self.batches
-        # What came while the clock was ahead must not hold up what came later.
+        # Documents that came while the clock was ahead must not hold up later documents.
         candidates = (_document.stream == stream) & (_document.received_at <= self.now)
         if self.up_to is not None:
             candidates &= _document.number <= self.up_to
@@ -221,7 +221,7 @@ class _Documents:
                 limit = batches.rows
 
     def _delete(self, stream: str, before: datetime, after: int, first: int, last: int) -> None:
-        """Delete the expired documents from `first` to `last`. If only owed ones are left, remember the range."""
+        """Delete the expired documents from `first` to `last`. If only owed documents stay, remember the range."""
         owed = self.owed
         expired = (_document.stream == stream) & (_document.received_at < before)
         chosen: list[sa.ColumnElement[bool]] = [expired, _document.number.between(first, last)]
