@@ -316,8 +316,8 @@ too large:
   "issued-ids-0-N!limit": [record]
 
 returns to earlier content:
-  "a@ a#aebe9ea9b6b1a0bd@ a#7e0a7b0b877275f6@": [file, url]
-  "a@ a#aebe9ea9b6b1a0bd@": [archive in folder, record]
+  "a@ a#aebe9ea9b6b1a0bd@ a#7e0a7b0b877275f6@": [file, url, archive in folder]
+  "a@ a#aebe9ea9b6b1a0bd@": [record]
   "given@ given#aebe9ea9b6b1a0bd@": [record with key]
 
 entries:
