@@ -28,7 +28,7 @@ from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, forg
 from tests.support import manual
 from tests.support.containers import zipped
 from tests.support.databases import sql
-from tests.support.feeds import Poller, reported, rss, serving, stored
+from tests.support.feeds import Poller, folder_poller, item, reported, rss, serving, stored
 from tests.support.formats import edxl
 from tests.support.shared_data import DATA, needs_data
 
@@ -402,6 +402,100 @@ def test_a_folder_that_replaces_another_may_have_moved_and_publishes_nothing_twi
         file.write_bytes(ONE)
         os.utime(file, (1, 1))
     assert [asyncio.run(read(order)) for order in ("ab", *later.split())][-1] == count
+
+
+@pytest.mark.parametrize(
+    ("leaving", "options"),
+    [
+        *product(["moved", "deleted", "forgotten"], [{}, {"record": "situation"}]),
+        ("moved", {"record": "situation", "extract": "/x"}),
+    ],
+)
+def test_a_file_under_the_name_of_a_file_that_has_left_is_new(tmp_path, leaving, options):
+    (file := tmp_path / "in" / "a.xml").parent.mkdir()
+
+    async def run():
+        service = make(tmp_path, SimulatedClock())
+
+        async def look(seconds=None, *records):
+            if seconds is not None:
+                payload = snapshot(0, *records)
+                file.write_bytes(json.dumps({"x": payload.decode()}).encode() if "extract" in options else payload)
+                os.utime(file, (seconds, seconds))
+            await folder_poller(service, "s", file.parent, **options).look()
+            return len(stored(service))
+
+        for day in (1, 2):
+            assert await look(day, ONE) == day
+            if leaving == "moved":
+                file.rename(file.with_name(f"done {day}.xml"))
+            else:
+                file.unlink()
+            await look()
+            if leaving == "forgotten":
+                service.clock.move(timedelta(days=8))
+                await look()
+        assert [await look(3, ONE), await look(4, ONE), await look(5, ONE, TWO)] == [3, 3, 4]
+        if not options:
+            for done in file.parent.glob("done*"):
+                done.unlink()
+            await folder_poller(service, "s", file.parent.rename(tmp_path / "moved")).look()
+            assert len(stored(service)) == 4
+        await service.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_file_that_is_replaced_with_equal_size_and_time_is_noticed(tmp_path, restarts):
+    (file := tmp_path / "in" / "a.xml").parent.mkdir()
+
+    async def run():
+        service = make(tmp_path)
+        poller = folder_poller(service, "s", file.parent)
+        for payload in (ONE, TWO, TWO):
+            (written := tmp_path / "next").write_bytes(payload)
+            os.utime(written, (1, 1))
+            written.replace(file)
+            await (folder_poller(service, "s", file.parent) if restarts else poller).look()
+        assert [service.document(each.number).payload for each in stored(service)] == [ONE, TWO]
+        await service.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("kind", ["feed", "folder"])
+def test_an_empty_snapshot_after_a_full_one_is_no_reason_for_a_warning(tmp_path, kind, caplog):
+    deliver(tmp_path, kind, [snapshot(0, ONE), snapshot(1)], record="situation")
+    assert [each for each in caplog.messages if "no element" in each] == []
+
+
+def test_an_entry_that_another_feed_stores_at_the_same_moment_is_a_duplicate(tmp_path, monkeypatch):
+    async def run():
+        service = make(tmp_path)
+        accept = service.intake.accept
+
+        async def after_the_other_feed(*given):
+            monkeypatch.setattr(service.intake, "accept", accept)
+            await other.look()
+            return await accept(*given)
+
+        async with serving() as site, aclosing(service.stages.supervisor.shared):
+            for name in "ab":
+                site.put(f"/{name}", rss(item("1")).replace("<channel>", f"<channel><ttl>{name}</ttl>"))
+            first, other = (Poller(service, "s", FeedSettings(feed=f"{site.url}/{name}")) for name in "ab")
+            monkeypatch.setattr(service.intake, "accept", after_the_other_feed)
+            await first.look()
+        assert (len(stored(service)), service.dead_letters()) == (1, [])
+        await service.close()
+
+    asyncio.run(run())
+
+
+def test_the_error_document_of_a_feed_is_not_published(tmp_path):
+    feed = rss(item("1")).encode()
+    notified, _ = deliver(tmp_path, "feed", [feed, b"<error>The key has expired.</error>", feed])
+    assert list(map(len, notified)) == [1, 0, 0]
 
 
 @pytest.mark.parametrize("way", SNAPSHOTS)

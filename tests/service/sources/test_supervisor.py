@@ -179,6 +179,7 @@ def test_a_backlog_of_one_connector_delays_no_other(tmp_path):
 
 
 def test_an_empty_batch_does_not_end_a_lasting_fault(tmp_path, caplog, monkeypatch):
+    caplog.set_level("INFO", "sardonyx")
     monkeypatch.setattr(runner, "_RECOVERY_SECONDS", 3600)
 
     class Refusing(Queue):

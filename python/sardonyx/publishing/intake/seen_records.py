@@ -245,6 +245,11 @@ class SnapshotRecords(SeenRecords):
         """Whether a complete snapshot of this part is remembered."""
         return bool(self._summary.published_s)
 
+    @property
+    def is_complete(self) -> bool:
+        """After `end`, whether the snapshot was not damaged."""
+        return not self._has_fault
+
     def end(self, root: int) -> None:
         """The snapshot with a `root_digest` was read to its end. If it is damaged, no record has left."""
         if not self._has_records:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+import math
 import os
 import re
 import time
@@ -30,10 +31,11 @@ from sardonyx.model import Document
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.publishing.intake.seen_records import SnapshotMembers, SnapshotRecords, root_digest
+from sardonyx.service.connectors.reused_names import ReusedNames
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.name_prefixes import prefix_of
-from sardonyx.service.sources.record_notices import record_source, report_skipped
+from sardonyx.service.sources.record_notices import is_about_no_record, record_source, report_skipped
 from sardonyx.store import seen
 from sardonyx.store.once import digest_of
 from sardonyx.store.seen import Seen
@@ -119,8 +121,8 @@ class _Batch:
     messages: list[Message] = field(default_factory=list)
     marks: dict[str, str] = field(default_factory=dict)
     """Size, time and hash of the files that end in this batch."""
-    file_name: str = ""
-    """The last file that has added a message."""
+    position: str = ""
+    """The position of the last file that has added a message."""
     is_last: bool = False
     """Whether it ends a listing. The files of a listing have no order, so each earlier batch may have newer ones."""
 
@@ -130,7 +132,8 @@ class FolderSource(Source):
 
     A file is published when it is well-formed, so that nobody sees half of one. If it changes later, it is published
     again; of an archive or a dump, only the documents that are new. A file that is moved or renamed within the
-    folder is not. Names that start with a dot are left out: programs write there what they rename when it is complete.
+    folder is not, and a later file under its name is new. Names that start with a dot are left out: programs write
+    there what they rename when it is complete.
     """
 
     timeout_seconds = None  # listing a large folder, or reading one large member of an archive, takes its time
@@ -159,9 +162,15 @@ class FolderSource(Source):
         self._compares_members = has_events and settings.record is None and not self._has_messages
         if self._compares_members:
             self._seen = SnapshotMembers(own, key, has_events=True)
-        self._store = context.shared.store
         self._without_baseline: list[str] | None = None if has_events and self._seen is not None else []
         """The published files that `_read_baselines` has still to read, the latest last; None until that is known."""
+        self._context = context
+        self._names: ReusedNames | None = None
+        """None in a stream without events, and until `_prefix` is known."""
+        self._listed_at: dict[str, float] | None = None
+        """By name, `_File.arrived_at` at the last look."""
+        self._touched: set[str] = set()
+        """The files that may have other content, even if they have their former size and time."""
         self._prefix = ""
         self._load_prefix = partial(_prefix, settings, context) if has_events else None
         """None once `_prefix` is known."""
@@ -181,10 +190,12 @@ class FolderSource(Source):
         """The files that are new and complete."""
         if self._load_prefix is not None:
             self._prefix = await asyncio.to_thread(self._load_prefix)
+            self._names = ReusedNames(self._context, self._prefix)
             self._load_prefix = None
         known, started, self._fault = self._memory.items, time.monotonic(), None
         found, error = await asyncio.to_thread(self._files)
-        new = [file for file in found.values() if not file.has(known.get(file.name, ""))]
+        self._note_touched(found)
+        new = [file for file in found.values() if file.name in self._touched or not file.has(known.get(file.name, ""))]
         # Looking at a very large folder takes a while, and must not keep a processor busy.
         self.delay_seconds = 10 * (time.monotonic() - started)
         if error is None:
@@ -199,7 +210,8 @@ class FolderSource(Source):
         if since is not None:
             new = self._of_first_poll(new, found, since)
         if error is None:  # otherwise the files that cannot be seen may still be there
-            await asyncio.to_thread(self._retain, found)
+            returned = {file.name for file in new if self._has_left(file.name)}  # they are gone until they are read
+            await asyncio.to_thread(self._retain, found.keys() - returned if returned else found)
         if error is not None and await asyncio.to_thread(os.access, self._memory.source_id, os.R_OK | os.X_OK):
             yield MessageBatch()  # the folder itself has been read
         missed = self._missed_by_first_poll(new)
@@ -231,12 +243,15 @@ class FolderSource(Source):
                 before_commit=self._before_commit,
                 is_in_order=is_in_order,
                 is_backlog=is_backlog,
-                snapshot_of=batch.file_name if self._compares_by_file else "",
+                snapshot_of=batch.position if self._compares_by_file else "",
             )
             last = await asyncio.to_thread(self._intake.last_number)
             if self._seen is not None:
                 await asyncio.to_thread(self._seen.save)
+            if self._names is not None:
+                await asyncio.to_thread(self._names.save, batch.marks)
             yield MessageBatch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
+            self._touched.difference_update(batch.marks)
             if self._compares_files:  # after a restart, an older file must not be compared with this one
                 await asyncio.to_thread(self._memory.save_items)
 
@@ -247,9 +262,11 @@ class FolderSource(Source):
         """
         if self._without_baseline == []:
             return
-        key, digest = (_BASELINES, self._memory.stream), digest_of(self._memory.source_id)
+        store = self._context.shared.store
+        key = (_BASELINES, self._memory.stream)
+        digest = digest_of(self._memory.source_id)
         if self._without_baseline is None:
-            is_done = await asyncio.to_thread(seen.find, self._store, key, "", [digest])
+            is_done = await asyncio.to_thread(seen.find, store, key, "", [digest])
             self._without_baseline = [] if is_done else self._published_files(found)
         size = 0
         while self._without_baseline and size < _BYTES:
@@ -259,7 +276,7 @@ class FolderSource(Source):
                     size += read
             self._without_baseline.pop()
         if not self._without_baseline:
-            await asyncio.to_thread(seen.note, self._store, key, {"": {digest: Seen(0, 0, 0)}})
+            await asyncio.to_thread(seen.note, store, key, {"": {digest: Seen(0, 0, 0)}})
 
     def _published_files(self, found: Collection[str]) -> list[str]:
         """The names of the files that a later file or version is compared with, in the order of their publication."""
@@ -324,8 +341,36 @@ class FolderSource(Source):
 
     def _retain(self, found: Collection[str]) -> None:
         forgotten = self._memory.retain(found)
+        if forgotten and self._names is not None:
+            self._names.load(forgotten)
+        self._forget_parts(forgotten)
+        if forgotten and self._names is not None:
+            self._names.release(forgotten)
+
+    def _forget_parts(self, names: Iterable[str]) -> None:
         if self._remembered is not None and self._compares_by_file:
-            self._remembered.forget(forgotten)
+            self._remembered.forget(list(map(self._position, names)))
+
+    def _position(self, name: str) -> str:
+        return name if self._names is None else self._names.position(name)
+
+    def _has_left(self, name: str) -> bool:
+        """Whether the file that was published under a name has been missed, or found under another name."""
+        return self._memory.gone_since(name) < math.inf or self._memory.items.get(name, "").startswith(_MOVED)
+
+    def _note_touched(self, found: Mapping[str, _File]) -> None:
+        """Find the published files whose status has changed since the last look, as it does when they are replaced."""
+        listed = {name: file.arrived_at for name, file in found.items()}
+        if self._listed_at is None:
+            looked_at = self._memory.succeeded_at
+            since = math.inf if looked_at is None else looked_at.timestamp() - _PATIENCE_SECONDS
+            changed = {name for name, moment in listed.items() if moment > since}
+        else:
+            changed = (
+                set() if listed == self._listed_at else {name for name, _ in listed.items() - self._listed_at.items()}
+            )
+        self._touched = {name for name in self._touched | changed if name in found and name in self._memory.items}
+        self._listed_at = listed
 
     def _of_first_poll(self, new: list[_File], found: Collection[str], since: datetime) -> list[_File]:
         """A first poll was interrupted, or the folder has moved. What has come since then is left for the next poll."""
@@ -381,6 +426,8 @@ class FolderSource(Source):
         self._batch, size = _Batch(), 0
         if self._seen is not None:
             self._seen.discard()
+        if self._names is not None:
+            self._names.load([file.name for file in files])
         for file in files:
             if self._compares_files and self._batch.marks:
                 yield self._batch
@@ -413,12 +460,18 @@ class FolderSource(Source):
         if known.is_broken and has_time:
             return
         # Size, time, hash, and the last number of a document when that was published.
-        *_, published, number = self._memory.items.get(file.name, "").rjust(3).split(" ")
+        *_, published, number = (mark := self._memory.items.get(file.name, "")).rjust(3).split(" ")
         with open(file.path, "rb") as opened:
             content, kept, unchanged = yield from self._inspect(opened, has_time, published)
             known.is_broken = content is None
             if content is None:
                 return
+            if self._names is not None and self._has_left(file.name) and not (file.has(mark) and content == published):
+                self._forget_parts([file.name])
+                self._names.renew(file.name, mark)
+                published = ""
+                unchanged = 0
+            position = self._position(file.name)
             if content != published:
                 if _mark(os.fstat(opened.fileno())) != file.mark:
                     return  # it is being written again
@@ -429,34 +482,36 @@ class FolderSource(Source):
                     else root_digest(opened, self._reader.limits)
                 )
                 opened.seek(0)
-                whole = Message(None, self._prefix + file.name, since=int(number or 0) if published else 0)
+                whole = Message(None, self._prefix + position, since=int(number or 0) if published else 0)
                 items = islice(kept or self._reader.items(opened, file.path, self._warn), unchanged, None)
                 message = None
-                for message, is_new in self._unseen(file, whole, items, root):
+                for message, is_new in self._unseen(position, whole, items, root):
                     if is_new:
                         self._batch.messages.append(message)
-                        self._batch.file_name = file.name
+                        self._batch.position = position
                     yield size_of(message.payload)
-                if message is None and self._record is not None and not unchanged:
+                is_snapshot = self._seen is not None and self._seen.is_complete
+                if message is None and self._record is not None and not (unchanged or is_snapshot):
                     text = f"the file {file.name!r} has no element {self._record!r}, so nothing of it is published"
                     self._reporter.event("source-loss", text, cause="no record", logs=False)
         del self._unfinished[file.name]
         self._batch.marks[file.name] = f"{file.mark} {content}"
 
     def _warn(self, warning: str) -> None:
-        _logger.warning("%s", warning)
+        if not (is_about_no_record(warning) and self._seen is not None and self._seen.has_previous):
+            _logger.warning("%s", warning)
         report_skipped(self._reporter, warning)
 
     def _unseen(
-        self, file: _File, whole: Message, items: Iterable[Item], root: int | None
+        self, position: str, whole: Message, items: Iterable[Item], root: int | None
     ) -> Iterator[tuple[Message, bool]]:
         """Each message of a file, and whether it is new. A file that is one document has no `root`."""
         if self._seen is None or root is None:
             yield from ((each, True) for each in self._messages(whole, items))
             return
-        self._seen.begin(file.name if self._compares_by_file else "")
+        self._seen.begin(position if self._compares_by_file else "")
         if whole.since and not self._seen.has_previous:  # only their ids tell which of its parts are stored
-            whole = whole._replace(name=file.name)
+            whole = whole._replace(name=position)
         yield from self._seen.compared(self._messages(whole, items))
         self._seen.end(root)
 

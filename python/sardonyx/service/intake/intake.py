@@ -177,7 +177,7 @@ class Intake(DocumentPreparer):
                 self.log_refusals(published)
                 if how.results is not None:
                     how.results.extend(published)
-                duplicates -= len(new)
+                duplicates -= len(published)
             for own, time_us in read.largest_us.items():
                 own.largest_us = time_us
         if faulty:
@@ -195,15 +195,23 @@ class Intake(DocumentPreparer):
         return retried(lambda: around_refusals(attempt))
 
     async def _accept_new(self, documents: list[Document], read: BatchProgress, policy: Policy) -> list[Published]:
-        """As `accept`. A document whose id another writer has taken since `_new` gets a longer one."""
+        """As `accept`. A document whose id another writer has taken since `_new` gets a longer one.
+
+        If the policy makes it a duplicate of that writer's document, it has no result.
+        """
         published = list(await self.accept(documents, read))
+        repeated = set[int]()
         for at, each in enumerate(published):
             if each.refused is not None and each.refused.kind == "document_differs" and each.dead_letter is not None:
                 again = await asyncio.to_thread(self._new, [Brought(documents[at], 0, None)], policy)
-                if again and again[0].document_id != each.document_id:
-                    (published[at],) = await self._accept_new(again, read, policy)
-                    await asyncio.to_thread(delete_dead_letter, self._store, each.dead_letter)
-        return published
+                if again and again[0].document_id == each.document_id:
+                    continue
+                if results := await self._accept_new(again, read, policy) if again else []:
+                    (published[at],) = results
+                else:
+                    repeated.add(at)
+                await asyncio.to_thread(delete_dead_letter, self._store, each.dead_letter)
+        return [each for at, each in enumerate(published) if at not in repeated] if repeated else published
 
     def _quarantine(self, faulty: Sequence[tuple[Message, DeadLetter]], how: _Publication) -> None:
         with self._store.writing() as connection:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -97,7 +98,12 @@ def report_upgrade(conditions: Conditions, population: LiveSubscriptions, now: d
         return
     unstated = [name for name, stream in streams.items() if "keep_days" not in stream.model_fields_set]
     for name in unstated:
-        conditions.about(stream=name).event("retention-off", _UNLIMITED)
+        conditions.about(stream=name).event("retention-off", _UNLIMITED, logs=False)
+    if unstated:
+        logging.getLogger("sardonyx").warning(
+            "these streams no longer delete their documents after 30 days, unless you give them keep_days: 30: %s",
+            ", ".join(unstated),
+        )
     conditions.save()
     stated = {name: days for name, days in population.keep_days.items() if days is not None}
     former_retention.record(store, stated | dict.fromkeys(unstated, former_retention.DEFAULT_DAYS), now)

@@ -11,7 +11,7 @@ from sardonyx.service.notices.conditions import Reporter
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.health import printable
 
-__all__ = ["note_records", "record_source", "report_reformatted", "report_skipped", "watch"]
+__all__ = ["is_about_no_record", "note_records", "record_source", "report_reformatted", "report_skipped", "watch"]
 
 _NO_RECORD = "is skipped: it has no element"
 _PATIENCE = timedelta(hours=1)
@@ -27,9 +27,14 @@ def watch(decoder: Decoder, reporter: Reporter) -> None:
         reporter.end("source-warning", cause="no record")
 
 
+def is_about_no_record(warning: str) -> bool:
+    """Whether a file reader warns of a file without records, which may be an empty snapshot."""
+    return _NO_RECORD in warning
+
+
 def report_skipped(reporter: Reporter, warning: str) -> None:
     """Take a logged warning of a file reader. Thread-safe."""
-    if _NO_RECORD not in warning:
+    if not is_about_no_record(warning):
         reporter.event("source-warning", printable(warning), cause="skipped", logs=False)
 
 
