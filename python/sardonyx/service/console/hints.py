@@ -33,7 +33,7 @@ def offer_of(draft: Subscription, has_matches: bool) -> Offer | None:
 
 def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:
     """A note if the stream has no areas. Saving refuses a new area then, but a stored one may have lost its profile."""
-    found = None if area is None else account.area_refusal(draft.stream and account.scope.stored_stream(draft.stream))
+    found = None if area is None else account.draft_area_refusal(draft)
     return [] if found is None else [f"Note: {found}"]
 
 

@@ -57,7 +57,8 @@ def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | N
     if known.suspended_at is not None:
         return None, None
     try:
-        backtest = account.backtest(known.subscription, area=known.area, payloads=False, with_samples=False)
+        area = None if ignored_area(account, known.subscription, known.area) else known.area
+        backtest = account.backtest(known.subscription, area=area, payloads=False, with_samples=False)
         backtest = replace(backtest, open_deadlines=None)  # the page shows those of the running join
         return backtest, why_none(account, known.subscription, known.area, backtest, with_samples=False)
     except ThrottledError as error:

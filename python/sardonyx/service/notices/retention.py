@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -62,7 +63,7 @@ def report_shortened(conditions: Conditions, subscription_ids: Sequence[str]) ->
 def report_holders(
     store: Store, conditions: Conditions, limits: Limits, owed: Owed, exported_up_to: int | None
 ) -> None:
-    """After a complete run of retention, name whatever keeps expired documents. It blocks."""
+    """After a complete run of retention, name each holder of expired documents. It blocks."""
     reported = {key.stream for key in conditions.all() if key.kind == _HELD}
     for stream in {*limits.keep_days, *reported}:
         texts = _holders(store, limits, owed, stream, exported_up_to)
@@ -97,7 +98,12 @@ def report_upgrade(conditions: Conditions, population: LiveSubscriptions, now: d
         return
     unstated = [name for name, stream in streams.items() if "keep_days" not in stream.model_fields_set]
     for name in unstated:
-        conditions.about(stream=name).event("retention-off", _UNLIMITED)
+        conditions.about(stream=name).event("retention-off", _UNLIMITED, logs=False)
+    if unstated:
+        logging.getLogger("sardonyx").warning(
+            "these streams no longer delete their documents after 30 days, unless you give them keep_days: 30: %s",
+            ", ".join(unstated),
+        )
     conditions.save()
     stated = {name: days for name, days in population.keep_days.items() if days is not None}
     former_retention.record(store, stated | dict.fromkeys(unstated, former_retention.DEFAULT_DAYS), now)
