@@ -176,6 +176,25 @@ def test_a_returned_document_that_has_expired_is_not_published_again(tmp_path: P
         assert {each.document_id for each in service.documents()} == {"foreign", "lacking"}
 
 
+def test_a_file_is_exported_with_the_id_of_its_service_and_returns_as_a_duplicate(tmp_path, cluster):
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    (inbox := tmp_path / "inbox").mkdir()
+    service = make_service(tmp_path, site=site_file(sites, "a"), streams={"shop": {"sources": [{"folder": inbox}]}})
+    router = routing.Router("a", routing.Sites([("a", "a")]), Broker())
+    router.broker.register("all", "/a")
+    with client_of(service):
+        until(lambda: service.stages.exported_up_to is not None and not service.stages.supervisor.disconnected, "Kafka")
+        (inbox / "1.xml").write_text("<a/>")
+        until(lambda: sites.records("a", "documents"), "the export")
+        (exported,) = map(clients.received, sites.records("a", "documents"))
+        assert exported.key == f"{service.stages.identity}/1.xml".encode()
+        for topic, key, value, headers in route(router, [exported, exported._replace(key=b"other/1.xml")], {}):
+            if topic == "matched":
+                sites.admin.send(sites.settings["a"].topic(topic), [(key, value)], headers=list(headers), partition=0)
+        until(lambda: service.document_number("shop", "other/1.xml"), "the other service's file")
+        assert {each.document_id for each in service.documents()} == {"1.xml", "other/1.xml"}
+
+
 def test_the_service_says_where_its_subscriptions_are_in_force(tmp_path, cluster):
     sites = Sites(tmp_path, cluster[0], [("a", "b")])
     a, b = (sites.prefix + name for name in "ab")

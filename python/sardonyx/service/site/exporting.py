@@ -19,6 +19,7 @@ from sardonyx.routing.records import SERVICE
 from sardonyx.service.connectors.kafka.cluster import Site
 from sardonyx.service.connectors.kafka.source import KafkaLink
 from sardonyx.service.contracts.sources import MessageBatch
+from sardonyx.service.site.naming import ExportedIds
 from sardonyx.service.site.receiving import mark
 from sardonyx.service.wiring import Stages
 from sardonyx.store.service.outbox import Outbox, Outgoing
@@ -42,6 +43,9 @@ class Exporter(KafkaLink):
         self._writer = Writer(self._connection, group)
         self._consumer: clients.Consumer | None = None
         self._arrivals = ArrivalClock(tolerance=timedelta(seconds=1))
+        streams = stages.settings.streams.items()
+        sources = {name: [part for each in stream.sources for part in each.parts()] for name, stream in streams}
+        self._ids = ExportedIds(stages.identity, sources, stages.publishing.population.profile)
 
     async def batches(self) -> AsyncGenerator[MessageBatch]:
         """Export until an error is raised. An empty batch reports each step that has worked."""
@@ -98,7 +102,7 @@ class Exporter(KafkaLink):
         headers[SERVICE] = mark(self._stages.identity, document.arrival)
         assert isinstance(document.payload, bytes)
         said = [(name, text.encode()) for name, text in headers.items() if text]
-        return Record(self._topic, document.document_id.encode(), document.payload, said)
+        return Record(self._topic, self._ids.of(document).encode(), document.payload, said)
 
     def _disconnect(self) -> None:
         self._writer.close()

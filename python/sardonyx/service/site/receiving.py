@@ -17,6 +17,7 @@ from sardonyx.routing.shards import header
 from sardonyx.service.connectors.kafka.cluster import Site
 from sardonyx.service.connectors.kafka.source import TopicSource
 from sardonyx.service.contracts.sources import MessageBatch
+from sardonyx.service.site.naming import without_prefix
 from sardonyx.service.site.progress import SiteReports
 from sardonyx.service.sources.context import Context
 from sardonyx.store.service import outbox
@@ -52,7 +53,8 @@ class Receiver(TopicSource):
         self._has_offsets.set()
 
     def _batch(self, records: Sequence[Received]) -> MessageBatch:
-        batch = super()._batch([each for each in records if not self._has_expired(each)])
+        service_id = self._context.service_id
+        batch = super()._batch([without_prefix(each, service_id) for each in records if not self._has_expired(each)])
         return replace(batch, before_commit=partial(outbox.note_received, self._store))
 
     def _is_filtered(self, _record: Received, /) -> bool:
