@@ -5,7 +5,7 @@ from __future__ import annotations
 import pyarrow as pa
 
 from sardonyx import Broker, Document, Subscription
-from sardonyx.routing import Network
+from sardonyx.routing import Network, Sites
 from sardonyx.routing.hosts import choose_hosts
 from sardonyx.routing.interests import conditions
 from sardonyx.subscriptions.tabular import SCHEMA, row_of
@@ -54,6 +54,12 @@ def test_no_other_site_costs_links_less() -> None:
         assert costs[host.site] == min(costs.values()), (number, host, costs)
         compared += len(set(costs.values())) > 1
     assert compared, "sites differ"
+
+
+def test_a_refusing_site_is_chosen_only_if_there_is_no_other() -> None:
+    refusing = {1: {"a"}, 2: {"a", "b"}}
+    found = choose_hosts(Sites([("a", "b")]), [("a", set())], [[0]] * 3, dict.fromkeys("ab"), refusing)
+    assert [host.site for host in found] == ["a", "b", "a"]
 
 
 def test_those_who_want_the_same_come_together() -> None:

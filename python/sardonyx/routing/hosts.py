@@ -69,12 +69,14 @@ def choose_hosts(
     documents: Sequence[tuple[str, Collection[str]]],
     wanting: Iterable[Collection[int]],
     candidates: Mapping[str, float | None],
+    refusing: Mapping[int, Collection[str]] | None = None,
 ) -> list[Host]:
     """The host of each of some new subscriptions: the candidate for which links carry fewest documents more.
 
     `documents` were published lately: the site of each, and the sites that want it. `wanting` has for each subscription
     the rows of those that it wants. `candidates` are sites with their distances in km; of those that cost the same the
     first is taken. Each subscription counts for those after it, so that those that want the same come together.
+    `refusing` has, by a subscription's position in `wanting`, the sites to avoid while there is another candidate.
 
     >>> sites = Sites([("paris", "london"), ("london", "oslo")])
     >>> documents = [("oslo", {"london"}), ("oslo", {"london"}), ("oslo", set())]
@@ -94,9 +96,10 @@ def choose_hosts(
 
     known = [(root, frozenset(takers)) for root, takers in documents]
     found = []
-    for rows in wanting:
+    for position, rows in enumerate(wanting):
+        avoided = (refusing or {}).get(position, ())
         costs = {site: [further(*known[row], site) for row in rows] for site in candidates}
-        best = min(candidates, key=lambda site: sum(costs[site]))
+        best = min(candidates, key=lambda site: (site in avoided, sum(costs[site])))
         found.append(Host(best, len(rows), costs[best].count(0), candidates[best]))
         for row in rows:
             root, takers = known[row]

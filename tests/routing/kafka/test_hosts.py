@@ -100,6 +100,15 @@ def test_anywhere_is_where_the_documents_are(sites: Sites) -> None:
     assert "; already gets 2 of 2 recent documents that match" in said
 
 
+def test_a_join_goes_to_a_site_that_can_run_it(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None:
+    on_spark = sites.prefix + "a"
+    runs_on_workers = hosts.runs_on_workers
+    monkeypatch.setattr(hosts, "runs_on_workers", lambda there: there.site != on_spark and runs_on_workers(there))
+    join = Subscription("join", "/alert->a[id->x] FOLLOWED BY{x = y, 1 h} /alert->b[id->y]", "xscl")
+    found = hosts.find_hosts(sites.settings["c"], [Subscription("filter", "/unheard-of"), join])
+    assert {name: host.site for name, host in found.items()} == {"filter": sites.prefix + "c", "join": on_spark}
+
+
 def test_an_id_of_somebody_else_is_refused(sites: Sites) -> None:
     said = subscribe(sites, "a", {"taken": "/order"}, "--near", PARIS, code=2)
     assert "this id was registered at c" in said

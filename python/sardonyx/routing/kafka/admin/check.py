@@ -19,7 +19,7 @@ __all__ = ["check"]
 
 
 def check(settings: SiteSettings) -> Iterator[str]:
-    """What is wrong with a site: topics, neighbours, heartbeats, differing links, and joins. Logs lesser risks."""
+    """The problems of a site: topics, neighbours, heartbeats, differing links, and joins. Logs lesser risks."""
 
     def problems(site: str) -> list[str]:
         try:

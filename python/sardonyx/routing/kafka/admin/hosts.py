@@ -19,6 +19,7 @@ from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Document, Subscription
 from sardonyx.routing.hosts import Host, Place, choose_hosts, near
 from sardonyx.routing.interests import QUERIES, Interests, conditions, filters_of
+from sardonyx.routing.kafka.admin.joins import runs_on_workers
 from sardonyx.routing.kafka.admin.state import SHORT_S, interests, link_router, link_tables, queries_at
 from sardonyx.routing.kafka.control.announcements import Announcements
 from sardonyx.routing.kafka.control.registrations import host_of, register, register_held, unregister, write_hosts
@@ -58,9 +59,11 @@ def find_hosts(
 ) -> dict[str, Host]:
     """The host of each subscription, by id: the one that it has, or the best one for a new one.
 
-    New ones go to a site near `place`, or to any that can be reached; recent documents decide between several. Nothing
-    is registered yet. Raises `SettingsError` if no site can be chosen, `InvalidFieldError` for the id of a subscription
-    that somebody has registered at another site, and `KafkaException`.
+    New ones go to a site near `place`, or to any that can be reached; recent documents decide between several. A join
+    goes to a site of workers, which refuses it, only if there is no other site. Nothing is registered yet.
+
+    Raises `SettingsError` if no site can be chosen, `InvalidFieldError` for the id of a subscription that somebody has
+    registered at another site, and `KafkaException`.
     """
     there = known_hosts(settings)
     given = {one.subscription_id: one for one in subscriptions}
@@ -102,7 +105,10 @@ def find_hosts(
         for (root, _), wanted_by, names in zip(documents, interested, matches, strict=True):
             wanted_by.update(hop.neighbour for hop in table.hops(root, names))
     takers = [(site, wanted_by) for (site, _), wanted_by in zip(documents, interested, strict=True)]
-    chosen = dict(zip(new, choose_hosts(settings.sites, takers, wanting.values(), candidates), strict=True))
+    joins = [position for position, one in enumerate(new.values()) if one.language == "xscl"]
+    on_workers = {site for site in candidates if joins and runs_on_workers(settings.at(site))}
+    best = choose_hosts(settings.sites, takers, wanting.values(), candidates, dict.fromkeys(joins, on_workers))
+    chosen = dict(zip(new, best, strict=True))
     for site in {host.site for host in chosen.values()} - {settings.site}:
         # What was registered there a moment ago, or is announced in other words, must not be replaced.
         for name in known_hosts(settings.at(site)):

@@ -11,7 +11,7 @@ from sardonyx.routing.kafka.control.registrations import Registration
 from sardonyx.routing.kafka.control.subscriptions import joins_need_spark
 from sardonyx.routing.kafka.settings import SiteSettings
 
-__all__ = ["check_joins", "refused_joins"]
+__all__ = ["check_joins", "refused_joins", "runs_on_workers"]
 
 
 def refused_joins(settings: SiteSettings, hosts: Mapping[str, str]) -> list[DeadLetter]:
@@ -19,7 +19,7 @@ def refused_joins(settings: SiteSettings, hosts: Mapping[str, str]) -> list[Dead
 
     A site that has never run refuses nothing, since it may start on Spark. Raises `SettingsError` and `KafkaException`.
     """
-    refusing = {site for site in set(hosts.values()) if _runs_on_workers(settings.at(site))}
+    refusing = {site for site in set(hosts.values()) if runs_on_workers(settings.at(site))}
     reason = "{} runs on workers, which cannot run joins. Start it with `sardonyx route run --spark` first"
     return [
         DeadLetter("unsupported", reason.format(site), subscription_id=name)
@@ -30,7 +30,7 @@ def refused_joins(settings: SiteSettings, hosts: Mapping[str, str]) -> list[Dead
 
 def check_joins(settings: SiteSettings) -> Iterator[str]:
     """The problem of a site of workers that has joins from its time on Spark, or from before its first start."""
-    if not _runs_on_workers(settings):
+    if not runs_on_workers(settings):
         return
     joins: dict[bytes, str] = {}
     for key, value in clients.read_all(settings.cluster(), settings.topic("registrations"), settings.group):
@@ -43,7 +43,7 @@ def check_joins(settings: SiteSettings) -> Iterator[str]:
         yield joins_need_spark(settings.site, list(joins.values()))
 
 
-def _runs_on_workers(settings: SiteSettings) -> bool:
+def runs_on_workers(settings: SiteSettings) -> bool:
     """Whether workers run the site, or ran it last. A heartbeat without watermarks does not say."""
     if (heartbeat := last_heartbeat(settings)) is not None and heartbeat.watermarks:
         return not heartbeat.on_spark
