@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import zlib
 from collections import defaultdict
-from unittest.mock import MagicMock, Mock
+from unittest.mock import MagicMock, Mock, create_autospec
 
 import pytest
 
@@ -92,7 +92,7 @@ def send(monkeypatch):
         Outbox(settings, ["name"], queues).commit(records, Mock(), lambda _: [])
         topics = defaultdict(list)
         for (topic, value, key), more in producer.produce.call_args_list:
-            topics[topic].append(Received(key, value, more["headers"], more["partition"], len(topics[topic])))
+            topics[topic].append(Received(key, value, more["headers"], more.get("partition"), len(topics[topic])))
         return topics
 
     return send
@@ -126,6 +126,18 @@ def test_results_are_partitioned_by_the_published_key_or_partition_at_each_site(
     assert [partitions(behind[topic]) for topic in ("matched", "notifications")] == [EXPECTED] * 2
 
 
+def test_one_id_with_many_keys_is_matched_in_one_batch(send, monkeypatch):
+    here = settings_of()
+    router = router_of(here)
+    router.broker.register("large", "/order[@large]")
+    values = [b"<order/>", b"<other/>", b"<order large='1'/>", b"<broken", b"<order/>"]
+    records = [order(0, partition=n, value=value, document_id="same") for n, value in enumerate(values)]
+    publish = create_autospec(Broker.publish_many, side_effect=Broker.publish_many)
+    monkeypatch.setattr(Broker, "publish_many", publish)
+    assert partitions(send(here, route(router, records, {}))["notifications"]) == [0, 2, 2, 4]
+    assert publish.call_count == 1
+
+
 @pytest.mark.parametrize("headers", [{}, {"ordering_key": "-1"}])
 def test_a_link_without_ordering_keys_keeps_the_order_of_its_partitions(send, headers):
     there = settings_of("b")
@@ -137,6 +149,7 @@ def test_shards_and_their_verdicts_keep_the_partitions(send):
     here = settings_of(limits=Limits(repair=True))
     router = router_of(here)
     handed = send(here, route(router, MIXED, {}, Handover("a", 0, "", Partitions(2, 2, ()))))
+    assert partitions(handed["link.b"]) == EXPECTED, "links do not pass through the shards"
     tickets, verdicts = Tickets(), handed["verdicts"]
     for shard in ("shard.0", "shard.1"):
         written = send(here, match_handed(router.route, "a", handed[shard]))

@@ -95,8 +95,8 @@ class _Needs(NamedTuple):
 
 def answers(
     site: str, broker: Broker, versions: Versions, documents: Sequence[Document], parts: Sequence[Part]
-) -> tuple[list[Notification], list[DeadLetter]]:
-    """The notifications and dead letters of parts, as those of the whole documents would be."""
+) -> tuple[list[list[Notification]], list[DeadLetter]]:
+    """The notifications of each part, and the dead letters, as the whole documents would give them."""
     found, too_late, answering = _evaluate(broker, documents, parts)
     for row, name in too_late:
         found[row][name] = _letter(_TOO_LATE, documents[row], name)
@@ -213,12 +213,12 @@ def _said(broker: Broker, documents: Sequence[Document]) -> list[_Said]:
 
 def _reported(
     broker: Broker, documents: Sequence[Document], found: Sequence[_Said]
-) -> tuple[list[Notification], list[DeadLetter]]:
+) -> tuple[list[list[Notification]], list[DeadLetter]]:
     ids, news, letters = broker.notification_ids, [], []
     for document, said in zip(documents, found, strict=True):
         name, stream = document.document_id, document.stream
         told = sorted((who, result) for who, result in said.items() if who is not None and isinstance(result, str))
-        news += [Notification(name, who, ids.make(name, who, stream), result) for who, result in told]
+        news.append([Notification(name, who, ids.make(name, who, stream), result) for who, result in told])
         letters += [letter for letter in said.values() if isinstance(letter, DeadLetter)]
     return news, letters
 

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import cache
-from itertools import groupby
+from itertools import chain, groupby
 from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx._core import is_json
 from sardonyx.broker import Broker, QuietBroker, Routes
@@ -41,6 +45,21 @@ _LOCAL = ("limit", "doctype_forbidden")
 
 _LinkVersions = Callable[[frozenset[str]], TableVersion]
 """The version of the table for the sites behind a link."""
+
+
+@dataclass(frozen=True, slots=True)
+class _CountingRoutes(Routes):
+    """Also tells how many of a report's notifications belong to each document."""
+
+    match_counts: dict[int, int] = field(default_factory=dict)
+    """By the number of a document, if it satisfies any filter or transformation."""
+
+    def add(self, matches: Any, wanted_by: Any, documents: int) -> None:
+        """Add the core's tables for the next documents."""
+        rows, counts = pc.value_counts(pa.record_batch(matches)["document"]).flatten()
+        first = len(self.wanted_by)
+        self.match_counts.update(zip((first + row for row in rows.to_pylist()), counts.to_pylist(), strict=True))
+        super().add(matches, wanted_by, documents)
 
 
 class Router:
@@ -212,8 +231,7 @@ class Router:
         watermarks = self.watermarks  # from before the table is asked, and its withdrawals from afterwards
         for in_part, run in groupby(self._repaired(arrivals), lambda arrival: bool(arrival.parts)):
             version_for = cache(lambda sites: TableVersion.of(watermarks, self.table.withdrawn_at, sites))
-            for batch in _with_one_ordering_key_per_id(run):
-                records += (self._pass_on if in_part else self._route_whole)(batch, version_for)
+            records += (self._pass_on if in_part else self._route_whole)(list(run), version_for)
         return records
 
     def _repaired(self, arrivals: Sequence[Arrival]) -> Sequence[Arrival]:
@@ -231,7 +249,7 @@ class Router:
 
     def _route_whole(self, arrivals: Sequence[Arrival], version_for: _LinkVersions) -> list[Record]:
         # One pass over each document decides who wants it, here and elsewhere.
-        routes = Routes(self.table.wanted.index)
+        routes = _CountingRoutes(self.table.wanted.index)
         report = self.broker.publish_many([arrival.document for arrival in arrivals], together=False, routes=routes)
         letters = list(report.dead_letters)
         unread, limits = _unread(letters), self.broker.settings.limits
@@ -272,7 +290,7 @@ class Router:
                 else:
                     header = with_version(part[1], version_for(self.sites.behind(self.site, root)[hop.neighbour]))
                     records.append(Record(topic, key, part[0], [*headers, ("parts", header.encode())]))
-        records += _notifications(report, arrivals)
+        records += _attributed(report, arrivals, routes.match_counts)
         records += map(refusal, letters)
         return records
 
@@ -321,7 +339,8 @@ class Router:
                 table = part.table.shared_with(version_for(behind[hop.neighbour])) if smaller else part.table
                 headers = [*self._headers(arrival), ("parts", with_version(header, table).encode())]
                 records.append(Record(f"link.{hop.neighbour}", name.encode(), value, headers))
-        return [*records, *_notifications(news, readable), *map(refusal, letters)]
+        records += chain.from_iterable(map(_notifications, news, readable, strict=True))
+        return [*records, *map(refusal, letters)]
 
     def _is_for_other_table(self, part: Part, sites: frozenset[str], own: TableVersion) -> bool:
         """Whether a part may have been made for a query of these sites that this table no longer has, or not yet."""
@@ -367,24 +386,33 @@ class Router:
         return [*ordering_headers(arrival.ordering_key), *texts]
 
 
-def _with_one_ordering_key_per_id(arrivals: Iterable[Arrival]) -> Iterator[list[Arrival]]:
-    """Consecutive batches. A notification names its document only by the id, and publishers may repeat an id."""
-    batch: list[Arrival] = []
-    ordering_keys: dict[str, int | None] = {}
-    for arrival in arrivals:
-        name = arrival.document.document_id
-        if ordering_keys.setdefault(name, arrival.ordering_key) != arrival.ordering_key:
-            yield batch
-            batch = []
-            ordering_keys = {name: arrival.ordering_key}
-        batch.append(arrival)
-    yield batch
+def _attributed(
+    notifications: Iterable[Notification], arrivals: Sequence[Arrival], match_counts: Mapping[int, int]
+) -> Iterator[Record]:
+    """The records of a report's notifications, in which publishers may have repeated an id with other keys.
+
+    The results of joins, and the matches of derived documents, get no ordering key.
+    """
+    matched = iter(sorted(match_counts.items()))
+    name: str | None = None
+    headers: Headers = ()
+    missing = 0
+    for news in notifications:
+        if not missing and (following := next(matched, None)) is not None:
+            number, missing = following
+            name = arrivals[number].document.document_id
+            headers = ordering_headers(arrivals[number].ordering_key)
+        if missing and news.document_id == name and not news.documents:
+            missing -= 1
+            yield notification(news, headers)
+        else:
+            yield notification(news)
 
 
-def _notifications(notifications: Iterable[Notification], arrivals: Sequence[Arrival]) -> list[Record]:
-    """The records of notifications, each with the ordering key of its document."""
-    headers = {arrival.document.document_id: ordering_headers(arrival.ordering_key) for arrival in arrivals}
-    return [notification(news, headers.get(news.document_id, ())) for news in notifications]
+def _notifications(notifications: Iterable[Notification], arrival: Arrival) -> list[Record]:
+    """The records of a document's notifications, each with its ordering key."""
+    headers = ordering_headers(arrival.ordering_key)
+    return [notification(news, headers) for news in notifications]
 
 
 def _unread(letters: Iterable[DeadLetter]) -> set[str | None]:

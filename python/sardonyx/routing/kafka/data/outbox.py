@@ -48,7 +48,7 @@ def route(
 
     With a `handover` the router only forwards, and a second stage gets the documents. A record whose topic begins with
     `INELIGIBLE` is only a count for `Outbox.commit`. A `repairer` counts the repairs instead of the router's broker.
-    `key_is_id` and `topic_id` are those of `arrivals`.
+    `key_is_id` and `topic_id` are passed to `arrivals`.
     """
     routes, limits = source_routes(router.site, router.sites), router.broker.settings.limits
     read = partial(
@@ -198,7 +198,8 @@ class Outbox:
     def _send(self, record: Record) -> str:
         """Hand a record to the producer, or a dead letter for one that is too large; returns what to count it as."""
         topic, key, value, headers = record
-        more: dict[str, Any] = {"headers": list(headers)}
+        sent_headers = list(headers)
+        more: dict[str, Any] = {"headers": sent_headers}
         correlation_id = None
         if topic not in self._topics:
             topic, _, partition = topic.partition(LANE)
@@ -206,10 +207,13 @@ class Outbox:
             correlation_id = dict(headers).get(TICKET)
             if correlation_id in self._oversized:
                 return "verdicts"
-        elif (ordering_key := read_ordering_key(dict(headers).get(ORDERING_KEY, b""))) is not None:
-            more["partition"] = ordering_key % self._partition_count(topic)
-            if not topic.startswith("link."):  # only the next site needs it
-                more["headers"] = [header for header in headers if header[0] != ORDERING_KEY]
+        else:
+            for header in headers:  # the ordering key is usually the first
+                if header[0] == ORDERING_KEY and (ordering_key := read_ordering_key(header[1])) is not None:
+                    more["partition"] = ordering_key % self._partition_count(topic)
+                    if not topic.startswith("link."):  # only the next site needs it
+                        sent_headers.remove(header)
+                    break
         name = self._topics[topic]
         size = self._sizes.compressed(name, record)
         if size is None:
