@@ -1,8 +1,7 @@
-"""Refusing the user's own stream readers while Spark's defaults would make them skip or misread documents."""
+"""Refusing the user's stream readers while Spark's defaults would make them skip or misread documents."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Mapping, Sequence
 
 from pyspark.sql import DataFrame
@@ -20,17 +19,20 @@ _NO_HEADERS = (
     "the DataFrame lacks the column headers, so the ids, streams, times and charsets in the headers of Kafka's records "
     'would be ignored. Give the reader the option includeHeaders="true" and keep that column'
 )
-_LOG = logging.getLogger("sardonyx")
+_HIDDEN_OPTIONS = (
+    'To ignore the headers, give the reader "false" and start the stream with EachBatch.attach, which sees its options '
+    "unless a view hides the reader. Or name your columns in payload and document_id"
+)
 
 
 def check_readers(frame: DataFrame, *, reads_headers: bool) -> bool:
     """Raise `SettingsError` if a reader lacks an option. `frame` is a stream, or a batch inside `foreachBatch`.
 
-    Returns whether the session has shown the options.
+    Returns whether the session has shown the options. If it hides them, only missing headers can be noticed.
     """
     if (sources := _sources(frame)) is None:
-        if reads_headers and "headers" not in frame.columns:  # the reader may have stated "false"
-            _LOG.warning(_NO_HEADERS)
+        if reads_headers and "headers" not in frame.columns:
+            raise SettingsError(f"{_NO_HEADERS}. {_HIDDEN_OPTIONS}")
         return False
     options, readings = sources
     check_file_readers(readings)
