@@ -10,7 +10,7 @@ __all__ = ["PREFIXES", "has_prefix"]
 
 PREFIXES = "ids:prefixes"
 """A source in `seen`. Its parts are the groups of sources with equal names, its digests stand for these sources, and
-`content` is 1 for a source with a prefix."""
+`content` is 0 for a source without a prefix."""
 
 
 def has_prefix(database: Database, stream: str, group: str, name: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import signal
 import threading
 import time
@@ -23,8 +24,8 @@ from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import completion, ranges
 from sardonyx.service import Service, ServiceSettings
+from sardonyx.store import kafka_offsets
 from sardonyx.store.pipelines import RevokedError, Run
-from sardonyx.store.service import kafka_offsets
 from tests.service.conftest import soon
 from tests.support.databases import sql
 from tests.support.kafka_admin import Administrator, until
@@ -85,7 +86,8 @@ class Setup:
 
     def told(self, service: Service) -> list[str]:
         found = service.notifications(limit=1000)
-        return [f"{each.subscription_id}:{each.document_id.removeprefix(self.topic + '-')}" for each in found]
+        names = (re.sub("^~[0-9a-f]{8}", "new", each.document_id.removeprefix(self.topic)) for each in found)
+        return [f"{each.subscription_id}:{name.removeprefix('-')}" for each, name in zip(found, names, strict=True)]
 
 
 @pytest.fixture
@@ -248,9 +250,10 @@ async def test_transactions_deleted_records_and_a_new_topic(setup: Setup) -> Non
         await setup.run()
         await soon(lambda: source.health.loss(service.stages.clock.now()))
         setup.admin.recreate(setup.topic, partitions=3)
-        setup.send("<a/>", partition=2)
-        await setup.run()
-        assert setup.told(service) == ["a:0-0", "a:0-5", "a:2-0"]
+        for partition in (2, 0):
+            setup.send("<a/>", partition=partition)
+            await setup.run()
+        assert setup.told(service) == ["a:0-0", "a:0-5", "a:new-2-0", "a:new-0-0"]
 
 
 @pytest.mark.parametrize("runs_on", ["service", "spark"])
@@ -409,7 +412,22 @@ async def test_a_task_that_outlives_its_topic_moves_no_offset(setup: Setup) -> N
         finally:
             stop.set()
             await running
-        assert setup.told(service) == ["a:0-0"]
+        assert setup.told(service) == ["a:new-0-0"]
+
+
+@on_event_loop
+async def test_equally_named_topics_of_two_clusters_give_separate_documents(
+    setup: Setup, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings = setup.settings().model_dump(exclude_unset=True)
+    sources = [{"kafka": name, "topic": setup.topic, "group": name + setup.topic, "runs_on": "spark"} for name in "xy"]
+    settings |= {"kafka": dict.fromkeys("xy", setup.admin.cluster), "streams": {"s": {"sources": sources}}}
+    monkeypatch.setattr(setup, "settings", lambda *_: ServiceSettings(**settings))
+    async with setup.serving() as service:
+        service.register(Subscription("a", "/a"))
+        setup.send("<a/>")
+        await setup.run()
+        assert sorted(setup.told(service)) == ["a:0-0", f"a:y/{setup.topic}-0-0"]
 
 
 @on_event_loop

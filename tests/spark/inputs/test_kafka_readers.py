@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import uuid
 from unittest.mock import Mock
 
 import pytest
 
 pytest.importorskip("pyspark")
+from sardonyx import Subscription
 from sardonyx.errors import SettingsError
-from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run_pipeline
+from sardonyx.spark import PipelineSettings, match_each_batch, publish_each_batch, read_results, run_pipeline
 from sardonyx.spark.settings import SourceSettings
 from sardonyx.spark.sources.options import source_files
-from sardonyx.spark.sources.skipped.reader_options import check_kafka_readers
+from sardonyx.spark.sources.skipped.reader_options import check_kafka_readers, check_readers
+from tests.service.conftest import client_of, make
+from tests.support.kafka_admin import until
 from tests.support.kafka_transactions import Transactions
 from tests.support.simulator.runners.cluster import running_with
 
@@ -59,6 +63,45 @@ def test_a_reader_of_the_user_is_refused_until_it_states_its_options(spark, opti
     records = reader.options(**{"includeHeaders": True, "kafka.isolation.level": "read_committed"}).load()
     each.attach(records).trigger(availableNow=True).start().awaitTermination()
     assert [row.document_id for row in found] == ["committed"]
+
+
+def test_a_re_created_topic_repeats_no_notification_id(spark, running, store_database, tmp_path):
+    """Equal records get one offset in both topics. A second reading of the new topic repeats its ids."""
+    (tmp_path / "s.txt").write_text("/*\n")
+    running.admin.create(topic := uuid.uuid4().hex)
+    options = {"kafka.bootstrap.servers": running.servers, "subscribe": topic, "startingOffsets": "earliest"}
+    options |= {"includeHeaders": "true", "kafka.isolation.level": "read_committed"}
+    settings = {"store": store_database, "streams": {"shop": {"sources": [{"pipeline": "job"}]}}}
+    (file := tmp_path / "service.yaml").write_text(json.dumps(settings))
+
+    def read(name):
+        places = {"subscriptions": f"{tmp_path}/s.txt", "sink": f"{tmp_path}/{name}/out"}
+        run_pipeline(PipelineSettings(source={"format": "kafka", "options": options}, **places), spark=spark)
+        writer = spark.readStream.format("kafka").options(**options).load().writeStream.trigger(availableNow=True)
+        writer.option("checkpointLocation", f"{tmp_path}/{name}/state")
+        writer.foreachBatch(publish_each_batch(file, "job")).start().awaitTermination()
+        (row,) = read_results(spark, places["sink"]).collect()
+        assert row.document_id == f"{topic}-0-0"
+        return row.notification_id, len(service.notifications())
+
+    with client_of(service := make(tmp_path, **settings)):
+        service.register(Subscription("all", "/order"))
+        until(lambda: any(source.pipeline for source in service.sources()), "the grant")
+        running.admin.send(topic, [(None, "<order/>")])
+        first_id, first_count = read("first")
+        running.admin.recreate(topic)
+        running.admin.send(topic, [(None, "<order/>")])
+        second_id, second_count = read("second")
+        assert first_id != second_id
+        assert (first_count, second_count) == (1, 2)
+        assert read("again") == (second_id, 2)
+
+
+def test_missing_headers_are_refused_where_the_options_are_hidden(monkeypatch):
+    monkeypatch.setattr("sardonyx.spark.sources.skipped.reader_options.is_connect", lambda _: True)
+    with pytest.raises(SettingsError, match=r"includeHeaders=.* start the stream with EachBatch\.attach"):
+        check_readers(Mock(isStreaming=False, columns=["value"]), reads_headers=True)
+    assert not check_readers(Mock(isStreaming=False, columns=["value", "headers"]), reads_headers=True)
 
 
 @pytest.mark.parametrize("start", ["STARTINGOFFSETS", "startingTimestamp", "startingOffsetsByTimestamp"])

@@ -1,8 +1,8 @@
-"""`KafkaSource`: asks Kafka for the records that open transactions hide from a source of a streaming query."""
+"""`KafkaSource`: asks Kafka about the topics and the open transactions of a source of a streaming query."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -41,16 +41,26 @@ class KafkaSource(StreamSource):
 
         That transaction may have ended since, so each longer partition counts if it has a transactional producer.
         """
+        return self._with_admin(lambda admin: self._hidden_ends(admin, latest))
+
+    @private("finding the ids of Kafka's topics")
+    def topic_ids(self, topics: Collection[str]) -> dict[str, str]:
+        """Kafka's id of each topic, which changes when the topic is deleted and created again."""
+        options = self._class("clients.admin.DescribeTopicsOptions")().timeoutMs(_TIMEOUT_MS)
+        described = self._with_admin(lambda admin: admin.describeTopics(list(topics), options).allTopicNames().get())
+        return {topic: described.get(topic).topicId().toString() for topic in topics}
+
+    def _with_admin[T](self, ask: Callable[[Any], T]) -> T:
         reader = self._source.kafkaOffsetReader()
         # Spark's client is missing with `useDeprecatedOffsetFetching`, and is closed when the query ends.
         with suppress(Py4JError):
             if (admin := reader._admin()) is not None:
-                return self._hidden_ends(admin, latest)
+                return ask(admin)
         strategy = reader.getClass().getDeclaredField("consumerStrategy")
         strategy.setAccessible(True)
         admin = strategy.get(reader).createAdmin(reader.driverKafkaParams())
         try:
-            return self._hidden_ends(admin, latest)
+            return ask(admin)
         finally:
             admin.close(java_class(self._spark, "java.time.Duration").ZERO)
 

@@ -98,7 +98,7 @@ def stream_options_in(plan: Any) -> list[dict[str, str]]:
 
 @private("finding the sources of a stream on Spark Connect")
 def connect_stream_readings(stream: Any) -> list[FileReading]:
-    """All streaming sources in the plan of a client of Spark Connect, except those behind a view or table."""
+    """The streaming sources in the plan of a client of Spark Connect. A view or table hides its sources."""
     found = []
     pending = [stream._plan.to_proto(stream.sparkSession.client)]
     while pending:

@@ -27,7 +27,7 @@ from sardonyx.spark.publishing.rows import select_records, select_rows
 from sardonyx.spark.sources.kafka_frames import has_record_times, takes_records
 from sardonyx.spark.sources.skipped.reader_options import check_readers
 from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
-from sardonyx.store import pipelines, shared_settings
+from sardonyx.store import kafka_offsets, pipelines, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
 from sardonyx.store.pipelines import Counts, Options, Run
 from sardonyx.system.yaml_files import read_mapping
@@ -125,6 +125,8 @@ class PublishEachBatch:
         """Whether documents may wait for the end of a batch that has failed, in this run or in an earlier one."""
         self._adopted: str | None = None
         """The last run of a query that `_adopt` has accepted."""
+        self._names_in_ids: dict[str, str] = {}
+        """Of the topics that the adopted run has read."""
         self._before_query = datetime.now(UTC)
         """No later than the start of the query that `follow` gets next."""
         weakref.finalize(self, driver.close)
@@ -165,6 +167,17 @@ class PublishEachBatch:
                 )  # fmt: skip
             self._run.reposition(self._store, query_id, {}, has_lost=former is not None)
         self._adopted = run_id
+        self._names_in_ids = {}
+
+    def _name_topics(self, query: Execution) -> None:
+        """Find the names in the ids of a batch's records. Spark stops a run whose topic starts its offsets again."""
+        group = self._run.key.source_id
+        for source in query.kafka_sources().values():
+            if new := {topic for topic, _ in source.batch_offsets()[0]}.difference(self._names_in_ids):
+                for topic, topic_id in source.topic_ids(new).items():
+                    name = kafka_offsets.name_in_ids(self._store, group, topic, topic_id)
+                    kafka_offsets.save(self._store, group, topic, topic_id, {})  # the offsets are in the checkpoint
+                    self._names_in_ids[topic] = name
 
     def _publish_by_current_settings(self, batch: DataFrame, batch_id: int, query: Execution | None) -> Counts:
         """Tasks take new settings themselves. The batch is repeated only if a change has made one of them fail."""
@@ -212,7 +225,9 @@ class PublishEachBatch:
         if advises:
             check_readers(batch, reads_headers=payload is None)
         if payload is None:
-            rows = select_records(batch, timestamp)
+            if (query := Execution.current(batch.sparkSession)) is not None:
+                self._name_topics(query)
+            rows = select_records(batch, timestamp, self._names_in_ids)
             self._has_advised = True
             return rows
         is_undated_stream = timestamp is None and Execution.current(batch.sparkSession) is not None

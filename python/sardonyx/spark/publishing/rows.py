@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 import pyarrow as pa
@@ -20,11 +20,16 @@ from sardonyx.spark.sources.kafka_frames import check_records, headers_of
 __all__ = ["messages_of", "select_records", "select_rows"]
 
 
-def select_records(records: DataFrame, timestamp: str | Column | None) -> DataFrame:
-    """The columns for `messages_of` from Kafka's DataFrame. Raises `SettingsError` for another DataFrame."""
+def select_records(records: DataFrame, timestamp: str | Column | None, names_in_ids: Mapping[str, str]) -> DataFrame:
+    """The columns for `messages_of` from Kafka's DataFrame. Raises `SettingsError` for another DataFrame.
+
+    `names_in_ids` has the `name_in_ids` of topics.
+    """
     check_records(records, needs_key=True)
     headers = headers_of(records, with_times=timestamp is None).alias("headers")
-    return records.select("key", "value", headers, "topic", "partition", "offset", _sent(), *_times(timestamp))
+    rows = records.select("key", "value", headers, "topic", "partition", "offset", _sent(), *_times(timestamp))
+    renamed = {topic: name for topic, name in names_in_ids.items() if name != topic}
+    return rows.replace(list(renamed), list(renamed.values()), ["topic"]) if renamed else rows
 
 
 def select_rows(

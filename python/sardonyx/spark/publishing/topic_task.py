@@ -70,6 +70,8 @@ class TopicTask:
     cluster: Cluster = field(repr=False)
     topic: str
     topic_id: str
+    prefix: str
+    """Begins the names of the records, as it does when the service reads the topic."""
     takes_turns: bool = False
     """Whether other topics need its slot, so that it publishes a bounded part of its ranges."""
 
@@ -103,7 +105,7 @@ class TopicTask:
                 if any(name == HEADER for each in records for name, _ in each.headers or ()):
                     raise prefiltered(self.topic)
                 with leased(source.store, self.run.key):
-                    counts = source.publish([read_record(reader, each, self.topic).message for each in records])
+                    counts = source.publish([read_record(reader, each, self.prefix).message for each in records])
                     tally.add(records, counts)
                     position = advance(offset)
                 if self._is_over(tally):

@@ -30,8 +30,9 @@ from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.publishing.shared_settings import SettingsMismatchError, servers_of
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, PublishingError, reason
 from sardonyx.spark.publishing.topic_task import Outcome, TopicTask, prefiltered
-from sardonyx.store import kafka_samples
+from sardonyx.store import kafka_offsets, kafka_samples
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.name_prefixes import has_prefix
 from sardonyx.store.pipelines import STOPPED, Counts, Key, Pipeline, RevokedError, Run
 from sardonyx.store.shared_settings import SettingsChangedError
 
@@ -216,12 +217,14 @@ class _Loop:
         saved_as = (self._store, str(state.options.group), self._topic.name, extent.topic_id)
         if self._trigger_s is None:  # only a later run can reach a sample behind an open transaction
             self._ends = HighWatermarks(kafka_samples.load(*saved_as))
+        # The service saves the offsets of a new topic as soon as `_starts` has stored them.
+        prefix = self._label() + kafka_offsets.name_in_ids(*saved_as)
         starts = self._starts(run, probe, state, extent)
         ranges = [Range(number, starts[number], end) for number, _, end in extent.ranges if starts[number] < end]
         if ranges:
             run.report(self._store, end_offsets=_total(extent), interval_seconds=self._trigger_s or 0)
             target = self._driver.target(self._executors.context, token)
-            task = TopicTask(target, run, state.options, self._topic.cluster, self._topic.name, extent.topic_id)
+            task = TopicTask(target, run, state.options, self._topic.cluster, self._topic.name, extent.topic_id, prefix)
             self._job(run, probe, replace(task, takes_turns=self._takes_turns), ranges)
         offsets = starts | {number: end for number, _, end in ranges}
         done: dict[str, Any] = {"end_offsets": _total(extent), "interval_seconds": self._trigger_s or 0}
@@ -237,6 +240,11 @@ class _Loop:
             self._batches += 1
         with suppress(KafkaException):  # only the store's offsets count
             probe.commit(extent.topic_id, offsets)
+
+    def _label(self) -> str:
+        """Keeps the records apart from an equally named topic of the stream on another cluster."""
+        key, _, name, cluster_name = self._topic
+        return f"{cluster_name}/" if has_prefix(self._store, key.stream, f"topic {name}", cluster_name) else ""
 
     def _completed_until(self, moment: datetime, extent: Extent, offsets: dict[int, int]) -> datetime | None:
         """The latest moment whose high watermarks are newly reached, after publishing the extent of a moment."""

@@ -34,7 +34,15 @@ from sardonyx.spark.sources.envelopes import unwrapped, unwrapped_runs
 from sardonyx.spark.sources.files import IS_REPLACED, FileSource
 from sardonyx.spark.sources.frames import run_lookups
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
-from sardonyx.spark.sources.kafka_frames import PARTITION_COLUMNS, STATED, headers_of, read_task, transport_time
+from sardonyx.spark.sources.kafka_frames import (
+    FINGERPRINT,
+    PARTITION_COLUMNS,
+    STATED,
+    fingerprint,
+    headers_of,
+    read_task,
+    transport_time,
+)
 from sardonyx.spark.sources.messages import headers_named
 from sardonyx.spark.sources.options import is_on, pipeline_files, source_files, without_marks
 from sardonyx.spark.sources.reader import REPLACED, SplitReader
@@ -62,7 +70,8 @@ class PipelineSource(NamedTuple):
 
     Files, records and extracted documents also have `error`, the reason for a missing payload.
     For a prefilter, messages keep their `original` payload or get the `suffix` of their part, and
-    Kafka's records keep `key` and `headers`. Otherwise a stream from Kafka keeps `topic` and `partition`."""
+    Kafka's records keep `key` and `headers`. Otherwise a stream from Kafka keeps `topic` and `partition`,
+    and records that are matched have the column `FINGERPRINT` if their positions can be their ids."""
     opened: OpenedFiles | None = None
 
 
@@ -221,6 +230,9 @@ def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles,
     columns, is_files = _columns(found, settings, place), source.format == "binaryFile"
     if source.format == "kafka" and streaming and not settings.prefilter:
         columns |= {name: sf.col(name) for name in PARTITION_COLUMNS}
+    is_matched = settings.subscriptions is not None and not settings.prefilter
+    if source.format == "kafka" and is_matched and source.is_of_transport("document_id"):
+        columns[FINGERPRINT] = fingerprint()
     is_split = source.record is not None or source.extract is not None
     are_messages = not is_files and (source.format == "kafka" or not is_split)
     is_binary = are_messages and isinstance(found.select(columns["payload"]).schema[0].dataType, BinaryType)
@@ -301,6 +313,8 @@ def _with_headers(
     else:
         if has_own_id:
             stated["document_id"] = sf.coalesce(read["document_id"], columns["document_id"])
+        if FINGERPRINT in columns:
+            stated[FINGERPRINT] = fingerprint(read["document_id"])
         if has_own_time:
             stated[_STATED_TIME] = sf.timestamp_micros(read["timestamp_us"])
             stated[LOCAL_TIME] = read["local_time"]

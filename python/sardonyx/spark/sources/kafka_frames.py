@@ -17,10 +17,12 @@ from sardonyx.spark.schemas import POSITION_ID
 from sardonyx.spark.sources.messages import NO_HEADERS, ReadTask, headers_named
 
 __all__ = [
+    "FINGERPRINT",
     "PARTITION_COLUMNS",
     "STATED",
     "RecordColumns",
     "check_records",
+    "fingerprint",
     "has_record_times",
     "headers_of",
     "read_task",
@@ -33,6 +35,9 @@ PARTITION_COLUMNS = ("topic", "partition")
 
 STATED = "sardonyx_read"
 """The temporary column with the result of `ReadTask`."""
+
+FINGERPRINT = "sardonyx_fingerprint"
+"""The temporary column with the result of `fingerprint`."""
 
 _TYPES = {"value": "binary", "topic": "string", "partition": "int", "offset": "bigint", "timestamp": "timestamp"}
 
@@ -68,8 +73,17 @@ def headers_of(records: DataFrame, *, with_times: bool) -> Column:
     return headers_named(sf.col("headers") if "headers" in records.columns else sf.expr(NO_HEADERS), names)
 
 
+def fingerprint(stated_id: Column | None = None) -> Column:
+    """The time of a record and a checksum of its value; null if the record states an id.
+
+    A re-created topic repeats the offsets, and Spark's DataFrame does not have the topic's id.
+    """
+    made = sf.concat_ws("-", sf.unix_micros("timestamp"), sf.crc32("value"))
+    return made if stated_id is None else sf.when(stated_id.isNull(), made)
+
+
 def read_task(default_stream: str | None, joins: JoinSettings, limits: Limits) -> ReadTask:
-    """The task that reads keys and headers for Spark's own matching and joins. Give it a key only if that is an id."""
+    """The task that reads keys and headers for matching and joins on Spark. Give it a key only if the key is an id."""
     dated = frozenset(joins.timestamps or ())
     reader = MessageReader(default_stream, dated, key_is_id=True, refuses_unreadable_time=False, empty_fault=None)
     return ReadTask(reader, limits)
@@ -111,15 +125,16 @@ class RecordColumns:
         stated = sf.col(STATED)
         no_key = sf.lit(None).cast("binary")
         self._stated = read_task(None, joins, limits).column(records.sparkSession, headers, no_key, sf.col("value"))
-        self._identity = {
+        identity = {
             "document_id": sf.coalesce(stated["document_id"], sf.expr(POSITION_ID)),
             "stream": sf.coalesce(as_text(stream), stated["stream"]),
         }
+        self._added = identity | {FINGERPRINT: fingerprint(stated["document_id"])}
         if timestamp is None:
             timestamp = sf.coalesce(sf.timestamp_micros(stated["timestamp_us"]), transport_time(joins))
-        self.of_documents = (sf.coalesce(stated["payload"], "value"), *self._identity, timestamp, stated["local_time"])
+        self.of_documents = (sf.coalesce(stated["payload"], "value"), *identity, timestamp, stated["local_time"])
         """The `DocumentColumns` of the documents that `add_to` returns."""
 
     def add_to(self, records: DataFrame) -> DataFrame:
-        """The records with the further columns `document_id`, `stream` and `STATED`."""
-        return records.withColumn(STATED, self._stated).withColumns(self._identity)
+        """The records with the further columns `document_id`, `stream`, `STATED` and `FINGERPRINT`."""
+        return records.withColumn(STATED, self._stated).withColumns(self._added)

@@ -97,7 +97,7 @@ def listing_options(
     """The options of `binaryFile` for a qualified URI.
 
     `roots` has the root of each pattern. Spark must be given these roots, and the listing needs `without_marks`.
-    Without access to the JVM it is empty, and Spark's own rules select the files.
+    Without access to the JVM it is empty, and Spark's default rules select the files.
     """
     defaults = {"recursiveFileLookup": "true", **ANY_FILE_AGE, **({} if is_remote(uri) else _WITHOUT_CHECKSUMS)}
     given = {name.lower(): name for name in options}
@@ -129,7 +129,7 @@ def without_marks(listing: DataFrame) -> DataFrame:
 
 
 def pipeline_files(spark: SparkSession, settings: PipelineSettings) -> SourceFiles:
-    """`source_files` without the pipeline's own sink and checkpoint. Raises `SettingsError` if one is the source."""
+    """`source_files` without the pipeline's sink and checkpoint. Raises `SettingsError` if either is the source."""
     source = settings.source
     files = source_files(spark, source)
     if (root := files.option("sardonyx.roots")) is None:

@@ -17,14 +17,14 @@ from sardonyx.fields import Fields
 from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.job_descriptions import described
 from sardonyx.spark.portability import is_connect
-from sardonyx.spark.sources.kafka_frames import STATED
+from sardonyx.spark.sources.kafka_frames import FINGERPRINT, STATED
 from sardonyx.spark.sources.skipped.own_readers import OwnReaders
 from sardonyx.spark.sources.skipped.reader_options import check_readers
 from sardonyx.spark.streams.columns import DocumentColumns, StreamColumns
 from sardonyx.spark.streams.reports import BatchReport
 from sardonyx.spark.streams.stream_joins import Joined
 
-__all__ = ["BatchHandler", "CallbackHandler", "MatchColumn", "MicroBatch", "Write"]
+__all__ = ["BatchHandler", "CallbackHandler", "MatchColumn", "MicroBatch", "Write", "identity"]
 
 _PINNED = "__sardonyx_arrival"
 
@@ -75,6 +75,13 @@ class BatchHandler(ABC):
         """Store the results of a batch."""
 
 
+def identity(documents: DataFrame, document_id: str | Column, matcher: Matcher) -> str | Column:
+    """The text that stands for each document in notification ids: its id, and its `FINGERPRINT` if it has one."""
+    if FINGERPRINT in documents.columns and matcher._ids.rule == "with_stream":
+        return sf.concat_ws("@", document_id, FINGERPRINT)
+    return document_id
+
+
 class MatchColumn:
     """Adds `matches` to batches. The column is reused, because making it takes many calls to the JVM."""
 
@@ -97,16 +104,20 @@ class MatchColumn:
     def add_to(self, batch: MicroBatch) -> DataFrame:
         """The documents of a batch with the column `matches`."""
         arrived = batch.joined.documents.selectExpr("*", f"timestamp_micros({batch.arrival_us}) AS {_PINNED}")
-        return arrived.select("*", self._column(batch.matcher)).drop(_PINNED, STATED)
+        return arrived.select("*", self._column(batch)).drop(_PINNED, STATED, FINGERPRINT)
 
-    def _column(self, matcher: Matcher) -> Column:
+    def _column(self, batch: MicroBatch) -> Column:
+        matcher = batch.matcher
         key = (matcher, SparkSession.active())
         named = self._columns.named
         if self._made is None or self._made[0] != key or self._made[1] is not named:
             assert named.payload is not None
             assert named.document_id is not None
             options = (self.arrival, self.profile, self.fields, self.findings, sf.col(_PINNED))
-            column = matcher._column(named.payload, named.document_id, named.stream, *options)
+            name = named.document_id
+            if not batch.has_plain_positions:
+                name = identity(batch.joined.documents, name, matcher)
+            column = matcher._column(named.payload, name, named.stream, *options)
             self._made = key, named, column.alias("matches")
         return self._made[2]
 

@@ -42,7 +42,7 @@ from sardonyx.spark.joins.state import engine_of, load_index, moved, run_batch
 from sardonyx.spark.joins.state_files import METADATA, NUMBERING, LoggedBatch, StateFiles
 from sardonyx.spark.joins.timing import UNTIMED, Timing
 from sardonyx.spark.sources.logs import SparkLogs
-from sardonyx.spark.streams.checkpoint import COLUMN_OPTIONS, FORMAT, RECORD, CheckpointPlace
+from sardonyx.spark.streams.checkpoint import COLUMN_OPTIONS, FORMAT, PLAIN_POSITIONS, RECORD, CheckpointPlace
 from sardonyx.system.locations import is_remote, uri_scheme
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 
@@ -148,7 +148,9 @@ def _date_pins(stored: _Stored) -> None:
 
 
 def _keep_notification_ids(stored: _Stored) -> None:
-    """Until 0.7.0, the default rule was `without_stream`, and no id depended on the content of a file."""
+    """Until 0.7.0, the default rule was `without_stream`, and no id depended on a file's or a record's content."""
+    if pinned_batches(stored.home):
+        stored.home.write_json(RECORD, _record(stored.home) | {PLAIN_POSITIONS: True})
     pins = stored.home / PINS
     for batch_id in pinned_batches(stored.home):
         pins.write_json(f"{batch_id}.json", (pins.read_json(f"{batch_id}.json") or {}) | {"has_plain_ids": True})

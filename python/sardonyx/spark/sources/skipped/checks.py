@@ -219,7 +219,7 @@ class SkippedFiles:
     ) -> None:
         """Look for the files that the stream has read, and that a name with `_` would make it read again.
 
-        Spark's own listing enters such a folder if a pattern matches it. Users also put finished files aside there.
+        Spark's default listing enters such a folder if a pattern matches it. Users also put finished files aside there.
         """
         marked = {path for path in present if _GETS_MARK.search(path, len(root))}
         aside = {_identity(path, unread[path].modified_ms): path for path in marked if path in unread}
