@@ -7,10 +7,11 @@ from collections.abc import Mapping
 
 import sqlalchemy as sa
 
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.store.store import Store
 from sardonyx.store.tables import source_item
 
-__all__ = ["is_recreated", "load", "save"]
+__all__ = ["load", "name_in_ids", "save"]
 
 _SOURCE_ID = "kafka:offsets"
 """Marks rows of `source_item` whose `stream` names a consumer group and a topic, and whose `item` is the topic's id."""
@@ -33,12 +34,16 @@ def save(store: Store, group: str, topic: str, topic_id: str, offsets: Mapping[i
             connection.execute(sa.insert(source_item).values(**key, mark=mark))
 
 
-def is_recreated(store: Store, group: str, topic: str, topic_id: str) -> bool:
-    """Whether a topic has replaced one of its name, whose offsets it repeats. Ask before its first `save`."""
+def name_in_ids(store: Store, group: str, topic: str, topic_id: str) -> str:
+    """The topic's name in the ids of its records. Ask before the first `save` of the topic id.
+
+    A topic that has replaced another of its name repeats the offsets, so its name gets a hash of its id.
+    """
     key = {"source_id": "kafka:recreated", "stream": f"{group} {topic}", "item": topic_id}
     if (saved := load(store, group, topic)) and topic_id not in saved:
         with store.writing() as connection:
             connection.execute(sa.delete(source_item).filter_by(**key))
             connection.execute(sa.insert(source_item).values(**key, mark=""))
     with store.reading() as connection:
-        return connection.scalar(sa.select(source_item.c.item).filter_by(**key)) is not None
+        is_recreated = connection.scalar(sa.select(source_item.c.item).filter_by(**key)) is not None
+    return f"{topic}~{fingerprint(topic_id)[:8]}" if is_recreated else topic
