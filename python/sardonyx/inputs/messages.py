@@ -122,6 +122,12 @@ class Message(_Fields):
         return type(self)(**{**self._asdict(), **vars(self), **changes})
 
 
+_OTHER_STREAM = (
+    "its header names the stream {!r}, but its source belongs to {!r}; set the source's obey_stream_header to true "
+    "to follow such headers, or to false to ignore them"
+)
+
+
 class Reading(NamedTuple):
     """The result of `MessageReader.read`."""
 
@@ -134,7 +140,7 @@ class Reading(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class MessageReader:
-    """The options are the differences between the ways in; the defaults are the service's for Kafka. Thread-safe.
+    """The options are the differences between the ways in; the defaults are those for a site's topics. Thread-safe.
 
     >>> message = MessageReader().read(b"<a/>", {"stream": "alerts"}, "all-0-7", key=b"m1").message
     >>> message.name, message.document_id, message.stream
@@ -151,8 +157,10 @@ class MessageReader:
     """Whether the key is the id of a message without the header `document-id`. A key may also name a sensor."""
     escapes_ids: bool = True
     """Whether an id that the store cannot hold is rewritten. Sites store nothing, and have issued such ids."""
-    obeys_stream: bool = True
-    """Whether the header `stream` counts. It lets whoever writes to the source publish to any stream."""
+    obeys_stream: bool | None = True
+    """Whether the header `stream` counts. It lets whoever writes to the source publish to any stream.
+
+    With None, a message that names another stream is a fault."""
     refuses_unreadable_time: bool = True
     """Whether a header with an unreadable time is a fault. Otherwise the time of the transport counts."""
     empty_fault: str | None = "the record has no value"
@@ -189,6 +197,8 @@ class MessageReader:
         if not self.obeys_stream and stream not in (None, self.stream):
             text = f"the header stream is ignored, so the messages go to {self.stream!r}; set obey_stream_header"
             ignored.append(DeadLetter("invalid_field", text))
+            if self.obeys_stream is None:
+                fault = fault or DeadLetter("invalid_field", _OTHER_STREAM.format(str(stream)[:200], self.stream))
             stream = None
 
         timestamp = localized(stated, self.time_zone, stream or self.stream) or sent

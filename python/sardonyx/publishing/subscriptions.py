@@ -175,7 +175,7 @@ class LiveSubscriptions:
         repeated = [(name, _REPEATED) for name in once] if once and is_matching_installed(self.store) else []
         warnings = []
         for found in (undecided, rounding, repeated):
-            own = [(scope.shown(name), reason) for name, reason in found if name.startswith(scope.prefix)]
+            own = [(scope.shown(name), reason) for name, reason in found if scope.has(name)]
             more = f" (and {len(own) - 1:,} more in the store)" if len(own) > 1 else ""
             warnings += [f"subscription {name!r}{more}: {reason}" for name, reason in own[:1]]
         return tuple(warnings)

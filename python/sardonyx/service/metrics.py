@@ -7,6 +7,7 @@ import threading
 from collections import Counter as Tally
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache
@@ -27,6 +28,7 @@ from prometheus_client.registry import Collector
 
 from sardonyx import __version__
 from sardonyx.broker import Broker
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.stalls import Stalls
@@ -35,6 +37,7 @@ from sardonyx.store.columns import by_form
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Published
+from sardonyx.store.scope import EVERYTHING, Scope
 
 __all__ = ["Metrics"]
 
@@ -155,9 +158,22 @@ class Metrics(Collector):
         self._attempts(outcome).inc()
         self._delivery.observe(answer.duration.total_seconds())
 
-    def text(self) -> bytes:
-        """All of them."""
-        return generate_latest(self.registry)
+    def text(self, scope: Scope = EVERYTHING) -> bytes:
+        """All of them, without those whose labels name a source or a stream outside a scope."""
+        return generate_latest(self.registry if scope.is_everything else _Within(self.registry, scope))
+
+
+@dataclass(eq=False)
+class _Within(Collector):
+    registry: CollectorRegistry
+    scope: Scope
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of the registry, with the samples of the scope."""
+        for family in self.registry.collect():
+            visible = copy(family)
+            visible.samples = [each for each in family.samples if all(map(self.scope.has, each.labels.values()))]
+            yield visible
 
 
 @dataclass(eq=False)
@@ -185,8 +201,8 @@ class _Sources(Collector):
         """Sources that share a name and a stream are added up."""
         failures, duplicates = Tally[tuple[str, str]](), Tally[tuple[str, str]]()
         for each in self._runners():
-            failures[each.name, each.stream] += each.health.failures
-            duplicates[each.name, each.stream] += each.health.duplicates
+            failures[shown_url(each.name), each.stream] += each.health.failures
+            duplicates[shown_url(each.name), each.stream] += each.health.duplicates
         for kind, name, text, counts in (
             (GaugeMetricFamily, "sardonyx_source_failures", "A source's failures in a row.", failures),
             (CounterMetricFamily, "sardonyx_source_duplicates", "A source's dropped duplicates.", duplicates),
@@ -250,7 +266,7 @@ class _State(Collector):
     def _of_store(self) -> Iterator[Metric]:
         totals = self._queries.delivery_totals()
         sources = self._queries.sources()
-        reached = {each.source_id: each.succeeded_at for each in sources}
+        reached = {shown_url(each.source_id): each.succeeded_at for each in sources}
         for name, text, value in (
             *((name, text, read()) for name, text, read in self.store_gauges),
             (
@@ -278,6 +294,7 @@ class _State(Collector):
         repaired = GaugeMetricFamily(
             "sardonyx_source_repaired", "1 for each kind of repair that a feed needs.", labels=["source", "kind"]
         )
-        for labels in sorted({(each.source_id, kind) for each in sources for kind in (each.repairs or "").split()}):
+        repairs = {(shown_url(each.source_id), kind) for each in sources for kind in (each.repairs or "").split()}
+        for labels in sorted(repairs):
             repaired.add_metric(labels, 1)
         yield repaired

@@ -23,6 +23,7 @@ from yarl import URL
 
 from sardonyx import __version__
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.resolver import Resolver
 
 __all__ = [
@@ -34,11 +35,16 @@ __all__ = [
     "connector",
     "exact_url",
     "is_allowed",
+    "network_of",
+    "networks_of",
     "reason",
+    "refused_addresses",
     "session",
 ]
 
 Networks = Sequence[IPv4Network | IPv6Network]
+
+_OF_OPERATOR = "allowed_networks"
 
 REFUSES_CONTENT = {400, 413, 415, 422}
 """The statuses which say that something is wrong with this message, and not with its receiver."""
@@ -48,6 +54,11 @@ _HIDING = (IPv6Network("::/96"), IPv6Network("64:ff9b:1::/48"))
 _HEADER_BYTES = 65_536
 _STRAY_PERCENT = re.compile("%(?![0-9A-Fa-f]{2})")
 _KEPT_IN_URLS = "%/?:@!$&'()*+,;="
+
+
+def networks_of(settings: Any, *, is_tenant: bool) -> tuple[Networks, str]:
+    """The internal networks that `ServiceSettings` allow the operator or a tenant, and the name of that setting."""
+    return (settings.tenant_networks, "tenant_networks") if is_tenant else (settings.allowed_networks, _OF_OPERATOR)
 
 
 def is_allowed(address: str, networks: Networks = ()) -> bool:
@@ -97,9 +108,9 @@ def exact_url(url: str) -> URL:
     return URL.build(scheme=normal.scheme, authority=normal.raw_authority, path=path, query_string=query, encoded=True)
 
 
-def client(networks: Networks = ()) -> aiohttp.ClientSession:
+def client(networks: Networks = (), setting: str = _OF_OPERATOR) -> aiohttp.ClientSession:
     """A client without cookies that connects to allowed addresses only. Create it on a running loop, and close it."""
-    return session(connector(networks, Resolver()), cookie_jar=aiohttp.DummyCookieJar())
+    return session(connector(networks, Resolver(), setting=setting), cookie_jar=aiohttp.DummyCookieJar())
 
 
 def session(connections: aiohttp.TCPConnector, **options: Any) -> aiohttp.ClientSession:
@@ -110,16 +121,18 @@ def session(connections: aiohttp.TCPConnector, **options: Any) -> aiohttp.Client
     )
 
 
-def connector(networks: Networks, resolver: Resolver, tls: ssl.SSLContext | None = None) -> aiohttp.TCPConnector:
+def connector(
+    networks: Networks, resolver: Resolver, tls: ssl.SSLContext | None = None, *, setting: str = _OF_OPERATOR
+) -> aiohttp.TCPConnector:
     """Connections to allowed addresses only.
 
     The address is checked when the connection is made, so a name cannot stand for another one a moment later. A proxy
-    would connect unchecked: see `check_proxied`.
+    would connect unchecked: see `check_proxied`. A refusal names the `setting` that would allow the address.
     """
 
     def connect(address: Any) -> socket.socket:
         family, kind, protocol, _, place = address
-        _check_address(place[0], networks)
+        _check_address(place[0], networks, setting)
         return socket.socket(family, kind, protocol)
 
     return aiohttp.TCPConnector(resolver=resolver, socket_factory=connect, limit=0, ttl_dns_cache=60, ssl=tls or True)
@@ -138,12 +151,12 @@ async def check_proxied(url: str, networks: Networks, resolver: Resolver) -> Non
         except socket.gaierror:
             return
     for address in addresses:
-        _check_address(address, networks)
+        _check_address(address, networks, _OF_OPERATOR)
 
 
-def _check_address(address: str, networks: Networks) -> None:
+def _check_address(address: str, networks: Networks, setting: str) -> None:
     if not is_allowed(address, networks):
-        raise PermissionError(errno.EACCES, f"{address} is an internal address; {_how_to_allow(address)}")
+        raise PermissionError(errno.EACCES, f"{address} is an internal address; {_how_to_allow(address, setting)}")
 
 
 def reason(error: Exception) -> str:
@@ -172,37 +185,52 @@ def reason(error: Exception) -> str:
     return getattr(below, "strerror", None) or str(below) or type(below).__name__
 
 
-def check_url(url: str, networks: Networks = ()) -> None:
+def check_url(url: str, networks: Networks = (), setting: str = _OF_OPERATOR) -> None:
     """Raise `SettingsError` for what no request can go to; names are looked up, which may take a while.
 
     >>> check_url("http://127.0.0.1/hook")
     Traceback (most recent call last):
         ...
-    sardonyx.errors.SettingsError: http://127.0.0.1/hook leads to 127.0.0.1, an internal address; ...
+    sardonyx.errors.SettingsError: http://127.0.0.1/***... leads to 127.0.0.1, an internal address; ...
     """
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname, parts.port
-    except ValueError as error:
-        raise SettingsError(f"{url!r} is not a valid URL: {error}") from None
+        host, _ = parts.hostname, parts.port
+    except ValueError:  # its text may quote a password
+        raise SettingsError("the url is not a valid URL; check its host and port") from None
     if parts.scheme not in ("http", "https") or not host:
-        raise SettingsError(f"{url!r} is not a valid URL; it must start with https:// or http:// and name a host")
+        raise SettingsError("the url is not a valid URL; it must start with https:// or http:// and name a host")
+    if refused := refused_addresses(host, networks):
+        advice = _how_to_allow(refused[0], setting)
+        raise SettingsError(f"{shown_url(url)} leads to {refused[0]}, an internal address; {advice}")
+
+
+def refused_addresses(host: str, networks: Networks) -> list[str]:
+    """The addresses of a host that requests may not go to. The look-up may take a while."""
     try:
-        found = socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM)
+        found = socket.getaddrinfo(host, None, 0, socket.SOCK_STREAM)
     except OSError, UnicodeError:
         # It may be there later.
-        return
-    refused = [str(place[0]) for *_, place in found if not is_allowed(str(place[0]), networks)]
-    if refused:
-        raise SettingsError(f"{url} leads to {refused[0]}, an internal address; {_how_to_allow(refused[0])}")
+        return []
+    return [str(place[0]) for *_, place in found if not is_allowed(str(place[0]), networks)]
 
 
-def _how_to_allow(address: str) -> str:
+def network_of(address: str) -> str:
+    """The smallest network that allows an address.
+
+    >>> network_of("::ffff:10.1.2.3")
+    '10.1.2.3/32'
+    """
+    return str(ipaddress.ip_network(_meant(ipaddress.ip_address(address.partition("%")[0]))))
+
+
+def _how_to_allow(address: str, setting: str) -> str:
     """What to write into the settings.
 
-    >>> _how_to_allow("127.0.0.1")
+    >>> _how_to_allow("127.0.0.1", "allowed_networks")
     'to allow it, add this line to the file of `sardonyx serve --config`: allowed_networks: ["127.0.0.0/8"]'
     """
-    found = _meant(ipaddress.ip_address(address.partition("%")[0]))
-    network = "127.0.0.0/8" if found.version == 4 and found.is_loopback else str(ipaddress.ip_network(found))
-    return f'to allow it, add this line to the file of `sardonyx serve --config`: allowed_networks: ["{network}"]'
+    network = network_of(address)
+    if setting == _OF_OPERATOR and network.startswith("127."):
+        network = "127.0.0.0/8"
+    return f'to allow it, add this line to the file of `sardonyx serve --config`: {setting}: ["{network}"]'

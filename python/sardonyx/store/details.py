@@ -9,6 +9,7 @@ from typing import Literal
 
 from pydantic import TypeAdapter
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter, Notification, join_fields
 
 __all__ = ["Details", "Outage", "OutageCause", "plain_details"]
@@ -56,7 +57,7 @@ class Outage:
             return f"No join has published to the stream {self.stream} since {since} UTC."
         if self.cause == "overtaken":
             return f"A reply arrived shortly before its request, which has no timestamp and arrived at {since} UTC."
-        who = ("A source" if self.source is None else f"The source {self.source}") + of_stream
+        who = ("A source" if self.source is None else f"The source {shown_url(self.source)}") + of_stream
         state: str = self.cause
         if self.cause == "down":  # the service only knows that its time stood still, and not why
             who, state = "The service", "stopped, too busy or unable to write"

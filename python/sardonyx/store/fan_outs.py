@@ -98,8 +98,9 @@ class FanOutColumns:
         return bool(pc.greater(pc.subtract(before[1:], before[:-1]), copies_bytes).true_count)
 
     def within(self, prefix: str) -> FanOutColumns:
-        """Only the recipients whose ids have a prefix, and without that prefix."""
-        is_own = pc.starts_with(ids := self.subscription_ids.flatten(), prefix)
+        """Only the recipients whose ids have a prefix, and without that prefix. The operator's prefix is empty."""
+        ids = self.subscription_ids.flatten()
+        is_own = pc.starts_with(ids, prefix) if prefix else pc.invert(pc.match_like(ids, "@%:%"))
         flat = (pc.utf8_replace_slice(ids.filter(is_own), 0, len(prefix), ""), self.results.flatten().filter(is_own))
         own = [pa.LargeListArray.from_arrays(self._sums_before(is_own), each) for each in flat]
         return FanOutColumns(pa.record_batch([self.document_ids, *own, self.documents], schema=self.rows.schema))

@@ -69,6 +69,7 @@ class Options(NamedTuple):
     group: str | None = None
     """The consumer group, if the source is a Kafka topic."""
     ignore_formatting: bool = False
+    obey_stream_header: bool | None = None
 
     def tasks(self, connections: int) -> int:
         """How many tasks may write at once. No constraint keeps two from storing a record in two formattings."""

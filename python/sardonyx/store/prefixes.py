@@ -35,5 +35,10 @@ def prefix_of(column: sa.ColumnElement[str]) -> sa.ColumnElement[str]:
 
 
 def is_prefixed(column: sa.ColumnElement[str], prefix: str) -> sa.ColumnElement[bool]:
-    """Whether an id has a tenant's prefix. Unlike a range or `LIKE`, it depends on no collation."""
+    """Whether an id has a tenant's prefix. Unlike a range or `LIKE`, it depends on no collation.
+
+    The empty prefix selects the operator's rows, among them those without an id.
+    """
+    if not prefix:
+        return column.is_(None) | ~has_prefix(column) | (prefix_of(column) == prefix)
     return has_prefix(column) & (prefix_of(column) == prefix)

@@ -71,7 +71,7 @@ def upload_key(digest: str, stream: str) -> str:
 
 def visible(scope: Scope) -> sa.ColumnElement[bool]:
     """Whether a scope may see a sample. A tenant sees only its own uploads, also in a shared stream."""
-    return sa.true() if scope.tenant is None else _sample.owner == scope.prefix
+    return sa.true() if scope.is_everything else _sample.owner == scope.prefix
 
 
 def is_listed(scope: Scope) -> sa.ColumnElement[bool]:

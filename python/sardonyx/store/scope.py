@@ -12,7 +12,17 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.prefixes import is_prefixed
 
-__all__ = ["EVERYTHING", "NOTICES", "TENANT_NOTICES", "Scope", "Tenant", "prefix_in", "tenant_of", "without_prefix"]
+__all__ = [
+    "EVERYTHING",
+    "NOTICES",
+    "TENANT_NOTICES",
+    "WITHOUT_TENANTS",
+    "Scope",
+    "Tenant",
+    "prefix_in",
+    "tenant_of",
+    "without_prefix",
+]
 
 NOTICES = "notices"
 """The stream in which the service tells what people should know; its documents are no matches."""
@@ -20,6 +30,8 @@ TENANT_NOTICES = f"@%:{NOTICES}"
 """Tenants' streams of notices, as a pattern for `LIKE`."""
 
 _PREFIXED_FIELDS = ("subscription_id", "endpoint_id", "endpoint", "owner", "stream")
+_NOBODY = "@:"
+"""The prefix of no tenant, since a tenant's name is never empty."""
 _document = tables.document.c
 
 
@@ -74,8 +86,11 @@ class Scope:
     ('@acme:big', 'cap', '@acme:shop', 'big')
     """
 
-    def __init__(self, tenant: Tenant | None = None) -> None:
+    def __init__(self, tenant: Tenant | None = None, *, hides_tenants: bool = False) -> None:
+        """A scope that `hides_tenants` is the operator's part alone. In it, the ids of tenants lead to nothing."""
         self.tenant = tenant
+        self.hides_tenants = hides_tenants
+        self.is_everything = tenant is None and not hides_tenants
         self.prefix = "" if tenant is None else f"@{tenant.tenant_id}:"
 
     @overload
@@ -84,15 +99,21 @@ class Scope:
     def stored(self, name: None) -> None: ...
     def stored(self, name: str | None) -> str | None:
         """The id of a subscription or endpoint in the store."""
+        if self.hides_tenants and prefix_in(name):
+            return f"{_NOBODY}{name}"
         return None if name is None else self.prefix + name
 
     def stored_stream(self, stream: str) -> str:
         """The name of a stream in the store: any but the tenant's shared ones is a stream of its own."""
-        return stream if self.tenant is None or stream in self.tenant.streams else self.prefix + stream
+        return stream if self.tenant is not None and stream in self.tenant.streams else self.stored(stream)
 
     def shown(self, name: str) -> str:
         """A stored id or stream as the tenant writes it."""
-        return name.removeprefix(self.prefix)
+        return name.removeprefix(_NOBODY if self.hides_tenants else self.prefix)
+
+    def has(self, name: str | None) -> bool:
+        """Whether a stored id is in the scope."""
+        return self.is_everything or prefix_in(name) == self.prefix
 
     def record[Record](self, record: Record) -> Record:
         """A dataclass with its ids as the tenant writes them."""
@@ -100,11 +121,11 @@ class Scope:
 
     def owns(self, column: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
         """Whether the id of a subscription or endpoint is the tenant's."""
-        return sa.true() if self.tenant is None else is_prefixed(column, self.prefix)
+        return sa.true() if self.is_everything else is_prefixed(column, self.prefix)
 
     def owns_row(self, column: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
         """As `owns`, for rows that another index finds: that of the prefix would be scanned for each document."""
-        return sa.true() if self.tenant is None else sa.func.substr(column, 1, len(self.prefix)) == self.prefix
+        return self.owns(column) if self.tenant is None else sa.func.substr(column, 1, len(self.prefix)) == self.prefix
 
     @property
     def streams(self) -> list[str] | None:
@@ -113,7 +134,11 @@ class Scope:
 
     def documents(self) -> sa.ColumnElement[bool]:
         """Whether a document is visible."""
-        return sa.true() if self.streams is None else _document.stream.in_(self.streams)
+        return self.reads(_document.stream)
+
+    def reads(self, stream: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
+        """Whether the documents of a stored stream are visible."""
+        return self.owns(stream) if self.streams is None else stream.in_(self.streams)
 
     def newest_documents(
         self, query: sa.Select[*tuple[Any, ...]], stream: str | None, limit: int, *conditions: sa.ColumnElement[bool]
@@ -127,8 +152,12 @@ class Scope:
             numbers = sa.select(_document.number).where(*conditions).order_by(newest).limit(limit).correlate(None)
             each = (numbers.where(_document.stream == name).subquery().select() for name in self.streams)
             conditions = (_document.number.in_(sa.union_all(*each)),)
+        elif self.hides_tenants:
+            conditions = (*conditions, self.documents())
         return query.where(*conditions).order_by(newest).limit(limit)
 
 
 EVERYTHING = Scope()
 """The operator's scope."""
+WITHOUT_TENANTS = Scope(hides_tenants=True)
+"""The scope of the operator's keys that lack the scope `admin`."""

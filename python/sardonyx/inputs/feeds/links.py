@@ -20,10 +20,10 @@ __all__ = ["feed_address", "first_link", "mask_tokens", "public_url", "split_cre
 # The first alternative is a password with an unescaped `/`, `?` or `#`, where a port would have to be.
 _USERINFO = re.compile(r"(\s*\w+://)([^/?#:@\[]*:(?!\d*[/?#])[^/?#@]*[/?#][^@]*|[^/?#]*)@")
 _LINKS = "//rss:item/rss:link | //rss:item/rss:enclosure/@url | (//rss:item | //atom:entry)/atom:link/@href"
-_HAS_RELATIVE = (
-    f"boolean(({_LINKS})[normalize-space()]"
-    "[not(contains(substring-before(concat(translate(., '?#', '//'), '/'), '/'), ':'))])"
-)
+_IS_RELATIVE = "[normalize-space()][not(contains(substring-before(concat(translate(., '?#', '//'), '/'), '/'), ':'))]"
+_HAS_RELATIVE = f"boolean(({_LINKS}){_IS_RELATIVE})"
+_NEEDS_FOLDER = f"boolean(({_LINKS} | /*//*/@xml:base){_IS_RELATIVE}[not(starts-with(normalize-space(), '/'))])"
+_NEEDS_FILE = f"boolean(({_LINKS})[starts-with(normalize-space(), '?') or starts-with(normalize-space(), '#')])"
 # Sources are stored under their masked URLs: a change here needs a migration.
 _TOKEN = re.compile(
     r"([?&](?:(?P<password>pass(?:word|wd)?|pwd)|auth|sig|[\w-]*(?:token|secret|signature)"
@@ -54,7 +54,7 @@ def feed_address(given: str) -> str:
             server = (f"{credentials}@" if credentials else "") + server.removesuffix(f":{default_port}")
             rest = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
             return f"{parts.scheme}://{server}{rest.replace(' ', '%20')}"
-    shown = mask_tokens(text.rpartition("@")[2])[:200]
+    shown = re.sub(r"(?<=[^/:])[/?#].+", "/***", text.rpartition("@")[2])[:200]
     if "=***" in url:
         raise ValueError(f"the token in {shown!r} is hidden; give the whole address")
     raise ValueError(f"{shown!r} is not the address of a feed or a site, such as https://example.org/news.rss")
@@ -82,9 +82,9 @@ def tokens_of(url: str) -> list[tuple[str, str]]:
 
 
 def public_url(url: str) -> str:
-    """A URL as it is shown and stored: without `user:password`, and with its tokens masked.
+    """The stored name of a source, or the name of a link: without `user:password`, and with its tokens masked.
 
-    Unlike `system.locations.redacted`, it keeps the query, which tells the feeds of one site apart.
+    It keeps the path and the query, which tell the feeds of one site apart. People get a source's `shown_url`.
     """
     return mask_tokens(split_credentials(url)[0])
 
@@ -118,12 +118,14 @@ def first_link(
 def with_base(feed: ParsedFeed, url: str) -> bytes | str | None:
     """The feed with its URL as the root's `xml:base`; None if no link needs that.
 
-    Subscribers get the result, so the URL loses its credentials and its query.
+    Subscribers get the result, so the URL loses its credentials, its query, and the path that no link needs.
     """
     own = evaluate(feed.document, "string(/*/@xml:base)")
     base = rebased(split_credentials(url)[0].partition("?")[0], own)
     if base == own or not evaluate(feed.document, _HAS_RELATIVE):
         return None
+    if not evaluate(feed.document, _NEEDS_FILE):
+        base = rebased(base, "." if evaluate(feed.document, _NEEDS_FOLDER) else "/")
 
     def like_source(text: str) -> Any:
         return text.encode() if isinstance(feed.source, bytes) else text

@@ -14,6 +14,7 @@ from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.items import each_item
 from sardonyx.inputs.messages import Message, with_suffix
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.identity import content_id
 from sardonyx.publishing.outlines import OUTLINE_TYPE
@@ -122,7 +123,7 @@ class Decoder:
         """Log what is skipped, without repeating it for every message."""
         if time.monotonic() >= self._warned_at + _WARNING_SECONDS:
             self._warned_at = time.monotonic()
-            _logger.warning("%s: %s (logged at most once a minute)", self.source, self.mask(warning))
+            _logger.warning("%s: %s (logged at most once a minute)", shown_url(self.source), self.mask(warning))
             if self.on_warning is not None:
                 self.on_warning(self.mask(warning))
 

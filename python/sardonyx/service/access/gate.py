@@ -138,7 +138,7 @@ class Gate:
             if secret and method not in ("GET", "HEAD"):
                 require_own_page(headers)
         key = self._service.keys.find(secret) if secret else None
-        account = None if key is None else self._service.account(key.tenant)
+        account = None if key is None else self._service.account_for(key)
         if key is None or account is None:
             hint = "send a valid API key as `Authorization: Bearer KEY`, or sign in"
             raise Problem(401, "no_key", hint, {"WWW-Authenticate": "Bearer"})
@@ -159,9 +159,8 @@ class Gate:
 
         def is_authorized() -> bool:
             """Open streams call it to notice that their key is revoked or has expired, or their tenant has changed."""
-            return (
-                self._service.keys.find(secret) is not None and self._service.tenants.get(key.tenant) is account.owner
-            )
+            now = self._service.account_for(key) if self._service.keys.find(secret) is not None else None
+            return now is not None and now.owner is account.owner and now.scope is account.scope
 
         scope["state"].update(key=key, account=account, is_authorized=is_authorized)
 

@@ -68,7 +68,7 @@ from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered, SourceState, StoredSubscription
 from sardonyx.store.reference_data.admission import NO_AREA
-from sardonyx.store.scope import NOTICES
+from sardonyx.store.scope import NOTICES, Scope
 from sardonyx.store.service.keys import Key
 from sardonyx.store.service.maintenance import retention
 from sardonyx.store.status import Status, rename
@@ -97,8 +97,9 @@ class Account(Queries):
     time is used up.
     """
 
-    def __init__(self, stages: Stages, owner: Owner) -> None:
-        super().__init__(stages.store, owner.budget(), owner.scope)
+    def __init__(self, stages: Stages, owner: Owner, scope: Scope | None = None) -> None:
+        """A `scope` restricts what the owner sees."""
+        super().__init__(stages.store, owner.budget(), scope or owner.scope)
         self.stages, self.owner, self._publishing = stages, owner, stages.publishing
         self.settings, self.clock = stages.settings, stages.clock
         self.tenant_id, self.quotas, self.throttle = owner.tenant_id, owner.quotas, owner.throttle
@@ -171,7 +172,7 @@ class Account(Queries):
         for stream in documents.streams():
             self.require_publishing(stream)
         published = await self.stages.intake.accept(documents)
-        return published if self.scope.tenant is None else concatenated(map(self._own_part, parts_of(published)))
+        return published if self.scope.is_everything else concatenated(map(self._own_part, parts_of(published)))
 
     def _own_part(self, published: Sequence[Published]) -> Sequence[Published]:
         if isinstance(published, PublishedColumns):
@@ -181,9 +182,10 @@ class Account(Queries):
     def _own(self, published: Published) -> Published:
         """Without other tenants' subscriptions. The dead letter of a refused document is the operator's."""
         scope = self.scope
-        ids = tuple(scope.shown(name) for name in published.subscriptions if name.startswith(scope.prefix))
-        letters = (each for each in published.undecided if (each.subscription_id or "").startswith(scope.prefix))
-        return replace(published, subscriptions=ids, undecided=tuple(map(scope.record, letters)), dead_letter=None)
+        ids = tuple(scope.shown(name) for name in published.subscriptions if scope.has(name))
+        letters = (each for each in published.undecided if scope.has(each.subscription_id))
+        number = published.dead_letter if scope.tenant is None else None
+        return replace(published, subscriptions=ids, undecided=tuple(map(scope.record, letters)), dead_letter=number)
 
     async def replay(self, dead_letter: int) -> Published | None:
         """Publish the document of a dead letter again, or match its undecided subscription again.
@@ -211,7 +213,7 @@ class Account(Queries):
             return Published(name, stream, generation, refused=result, dead_letter=dead_letter)
         if result is not None:
             await asyncio.to_thread(self.discard, dead_letter)  # a refused document has its own dead letter
-            return result
+            return self._own(result)
         (again,) = await asyncio.to_thread(self.stages.intake.documents, named, stream, REPLAYS)
         published = await self.publish(again)
         if published.refused is None:
@@ -527,7 +529,7 @@ class Account(Queries):
     def suppressed(self, number: int) -> list[str]:
         """Its subscriptions for which a stored document was a repeat."""
         names = DocumentOutcomes(self.store).suppressed(number)
-        return sorted(self.scope.shown(name) for name in names if name.startswith(self.scope.prefix))
+        return sorted(self.scope.shown(name) for name in names if self.scope.has(name))
 
     def stored_bytes(self, documents: Iterable[Document | int]) -> int:
         """The size of those documents that are given by their numbers, without loading them."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.shown_urls import whole_url
 from sardonyx.service.accounts import consent
 from sardonyx.service.contracts.transports import Destination
 from sardonyx.service.wiring import Stages
@@ -24,12 +26,13 @@ def check_destination(stages: Stages, endpoint_id: str, wanted: Destination) -> 
     if (wanted.recipient is not None) != transport.takes_recipient:
         rule = "needs a" if transport.takes_recipient else "takes no"
         raise SettingsError(f"the channel {wanted.channel!r} {rule} recipient")
-    transport.check(wanted)
+    transport.check(replace(wanted, tenant=tenant_of(endpoint_id)))
 
 
 def columns_of(stages: Stages, endpoint_id: str, wanted: Destination, known: EndpointState | None) -> dict[str, Any]:
     """What to write for a new or `known` endpoint. Raises `SettingsError`, and as `consent.check_rate`."""
     tenant = tenant_of(endpoint_id)
+    wanted = replace(wanted, url=whole_url(wanted.url, None if known is None else known.url))
     channel = stages.channels.find(wanted.channel, tenant)
     values: dict[str, Any] = {"url": wanted.url or "", "channel": wanted.channel, "recipient": wanted.recipient}
     if known is None or (known.url, known.channel, known.recipient) != (wanted.url, wanted.channel, wanted.recipient):

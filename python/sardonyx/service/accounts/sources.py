@@ -13,6 +13,7 @@ from typing import Any, Literal, NamedTuple
 from sardonyx.errors import QuotaError, SardonyxError, SettingsError
 from sardonyx.inputs.feeds.links import feed_address, public_url
 from sardonyx.inputs.feeds.opml import Outline, read_opml, write_opml
+from sardonyx.inputs.shown_urls import hide_url, shown_url, whole_url
 from sardonyx.publishing.clocks import has_business_dates
 from sardonyx.publishing.quotas import exceeded
 from sardonyx.service import outgoing
@@ -66,7 +67,7 @@ class SourceConflictError(SettingsError):
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A source as its owner sees it: without credentials."""
+    """A source as its owner sees it: with its URL masked."""
 
     id: str
     address: str
@@ -123,7 +124,7 @@ def listed(account: Account, *, with_internal: bool = False) -> list[Listed]:
     `with_internal` adds the operator's other sources that have a stored state, such as the topics of a site.
     """
     stages, found = account.stages, dict[SourceKey, Listed]()
-    rows = feeds.listed(account.store, account.tenant_id)
+    rows = feeds.listed(account.store, None if account.scope.is_everything else account.tenant_id or "")
     for (feed, _), state in zip(rows, stages.supervisor.with_quiet_polls([state for _, state in rows]), strict=True):
         address, reason, seconds = public_url(feed.url), stages.feeds.suspension(feed), stages.feeds.interval(feed)
         found[feed.key] = Listed(
@@ -139,7 +140,15 @@ def listed(account: Account, *, with_internal: bool = False) -> list[Listed]:
                 found[key] = Listed(_id(key), *key, state, True, every_seconds=interval, notify_backlog=notifies)
         for key in states.keys() - found.keys() if with_internal else ():
             found[key] = Listed(_id(key), *key, states[key], True)
-    return sorted(found.values(), key=lambda each: each.id)
+    return sorted(map(_masked, found.values()), key=lambda each: each.id)
+
+
+def _masked(source: Listed) -> Listed:
+    name, state = source.address, source.state
+    warnings = tuple(hide_url(each, name) for each in state.warnings)
+    error = state.error and hide_url(state.error, name)
+    address = shown_url(name)
+    return replace(source, address=address, state=replace(state, source_id=address, error=error, warnings=warnings))
 
 
 def find(account: Account, source_id: str) -> Listed:
@@ -181,7 +190,7 @@ async def preview(
         async with asyncio.timeout(_PREVIEW_SECONDS):
             found = await previewer.look(url, choice, expects_links=expects_links)
     except TimeoutError:
-        raise SettingsError(f"{public_url(url)} did not respond within {_PREVIEW_SECONDS} seconds") from None
+        raise SettingsError(f"{shown_url(url)} did not respond within {_PREVIEW_SECONDS} seconds") from None
     except FetchError as error:
         raise SettingsError(printable(str(error))) from None
     place = None if found.url is None else await asyncio.to_thread(place_of, account, stream, profile, found)
@@ -258,7 +267,7 @@ async def import_opml(
     return report
 
 
-def export_opml(account: Account) -> bytes:
+def export_opml(account: Account, *, has_whole_urls: bool) -> bytes:
     """Its own feeds as OPML, without credentials; for the operator also those of the settings. Blocks."""
     configured = account.settings.streams if account.tenant_id is None else {}
     found = {
@@ -269,8 +278,9 @@ def export_opml(account: Account) -> bytes:
     }
     own = (feed for feed, _ in feeds.listed(account.store, account.tenant_id or ""))
     titles = found | {(public_url(each.url), each.stream): each.title for each in own}
+    shown = str if has_whole_urls else shown_url
     return write_opml(
-        Outline(url, title, stream, profile.name if (profile := account.profile(stream)) else None)
+        Outline(shown(url), title, stream, profile.name if (profile := account.profile(stream)) else None)
         for (url, stream), title in titles.items()
     )
 
@@ -288,7 +298,8 @@ async def change(
     Raises `UnknownSourceError`, `SourceConflictError`, and for a new address, which is fetched, what `preview` raises.
     """
     feed, url = await asyncio.to_thread(_changeable, account, source_id), None
-    if address is not None and address.strip() != public_url(feed.url):
+    name = public_url(feed.url)
+    if address is not None and whole_url(address.strip(), name) != name:
         # A tenant's feed must not reach further when the operator edits it.
         found, _ = await preview(account.account_of(feed.source_id), address, feed.stream)
         if (url := found.url) is None:
@@ -310,7 +321,7 @@ async def change(
         )
         taken = {each.key for each, _ in feeds.listed(account.store, old.tenant)} | account.stages.feeds.configured
         if new.key != old.key and new.key in taken:
-            raise SourceConflictError(f"{public_url(new.url)} is already a source of the stream {new.stream!r}")
+            raise SourceConflictError(f"{shown_url(new.url)} is already a source of the stream {new.stream!r}")
         return old, new
 
     async with account.stages.feeds.changing:
@@ -398,7 +409,7 @@ class _Additions:
             place = self._places[stream, profile] = place_of(account, stream, profile)
         key = (account.scope.stored(address), place.stream)
         if key in self._known or key in account.stages.feeds.configured:
-            raise SourceConflictError(f"{address} is already a source of the stream {place.stream!r}")
+            raise SourceConflictError(f"{shown_url(address)} is already a source of the stream {place.stream!r}")
         if account.quotas is not None and len(self._known) >= account.quotas.feeds:
             raise exceeded("feeds", account.quotas.feeds, "too many feeds")
         if self._streams.setdefault(place.stream, place.profile) != place.profile:
@@ -430,7 +441,7 @@ def _require_feeds(account: Account) -> None:
 
 def _address(given: str) -> str:
     try:
-        return feed_address(given)
+        return feed_address(whole_url(given, None) or "")
     except ValueError as error:
         raise SettingsError(str(error)) from None
 
@@ -440,10 +451,11 @@ def _imported_address(account: Account, given: str) -> str:
     if not given.strip():
         raise SettingsError("it has no xmlUrl; add it by the address of its site")
     url = _address(given)
+    allowed, _ = outgoing.networks_of(account.settings, is_tenant=account.tenant_id is not None)
     for network in own_network(url):
-        if not outgoing.is_allowed(str(network.network_address), account.settings.allowed_networks):
+        if not outgoing.is_allowed(str(network.network_address), allowed):
             advice = "" if account.tenant_id else "; add it by itself, or to allowed_networks"
-            raise SettingsError(f"{public_url(url)} has an internal address{advice}")
+            raise SettingsError(f"{shown_url(url)} has an internal address{advice}")
     return url
 
 

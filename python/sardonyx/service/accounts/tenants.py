@@ -8,6 +8,7 @@ import re
 from sardonyx.errors import SettingsError
 from sardonyx.service.accounts import channels, sources
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import suspension, tenants
 from sardonyx.store.documents import is_storable
 from sardonyx.store.scope import NOTICES, Scope, Tenant
@@ -63,11 +64,18 @@ def _put(operator: Account, tenant: Tenant) -> Account:
 
 
 async def remove(operator: Account, tenant_id: str) -> bool:
-    """Remove a tenant with all that it owns; False if there is none. After an interruption, call it again."""
+    """Remove a tenant with all that it owns; False if there is none. After an interruption, call it again.
+
+    Raises `SettingsError` while the settings name the tenant, since a later one of that name would get its grants.
+    """
     stages = operator.stages
     async with stages.tenants.changing:
         if stages.tenants.get(tenant_id) is None:
             return False
+        if places := _named_in(operator.settings, tenant_id):
+            raise SettingsError(
+                f"the settings name the tenant {tenant_id!r} in {', '.join(places)}; remove it there and restart first"
+            )
         account = await asyncio.to_thread(_put, operator, Tenant(tenant_id, quotas=_NOTHING))
         await sources.remove_all(account)
         await asyncio.to_thread(stages.keys.remove_tenant, tenant_id, account.scope.prefix)
@@ -83,6 +91,17 @@ async def remove(operator: Account, tenant_id: str) -> bool:
         stages.publishing.conditions.forget(account.scope.prefix)  # a later tenant may get the same name
         await asyncio.to_thread(stages.publishing.conditions.save)
     return True
+
+
+def _named_in(settings: ServiceSettings, tenant_id: str) -> list[str]:
+    """The settings that grant a tenant something."""
+    grants = {"channels": settings.channels, "lookups": settings.lookups}
+    return [
+        f"{setting}.{name}.tenants"
+        for setting, entries in grants.items()
+        for name, each in entries.items()
+        if tenant_id in (each.tenants or ())
+    ]
 
 
 def _configured(operator: Account, scope: Scope) -> str | None:

@@ -8,6 +8,7 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
@@ -175,12 +176,14 @@ def router() -> APIRouter:
         }
 
     @routes.get("/endpoints.jsonl", response_class=StreamingResponse, responses=_LINES, tags=["endpoints"])
-    def export_endpoints(account: Caller) -> Any:
+    def export_endpoints(account: Caller, request: Request) -> Any:
         """Export endpoints as JSON lines, without secrets and header values; `POST /v1/endpoints` imports them.
 
+        Only a key with the scope `admin` gets whole URLs.
         It is not a snapshot: a concurrent change may or may not be included.
         """
-        return _lines(b"".join(map(line_of, part)) for part, _ in account.endpoint_parts())
+        line = partial(line_of, has_whole_url=request.state.key.allows("admin"))
+        return _lines(b"".join(map(line, part)) for part, _ in account.endpoint_parts())
 
     return routes
 

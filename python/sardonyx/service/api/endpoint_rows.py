@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from pydantic_core import to_json
 
 from sardonyx.errors import SubscriptionFileError
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.accounts.destination import Destination
 from sardonyx.service.accounts.endpoint_imports import EndpointRow, Imported, Refused
 from sardonyx.service.api.models import EndpointFields, EndpointState
@@ -30,9 +31,12 @@ _TIME = re.compile(r"\b([0-9]{1,2}):([0-9]{2})(?::00)?(?:\s*([AP])M)?\b", re.IGN
 """A spreadsheet adds seconds to a time, and in some locales AM or PM."""
 
 
-def line_of(endpoint: records.EndpointState) -> bytes:
+def line_of(endpoint: records.EndpointState, *, has_whole_url: bool) -> bytes:
     """An endpoint as a line of JSON, without its secret and the values of its headers."""
-    return to_json({name: getattr(endpoint, name) for name in _EXPORTED}) + b"\n"
+    fields = {name: getattr(endpoint, name) for name in _EXPORTED}
+    if endpoint.url is not None and not has_whole_url:
+        fields["url"] = shown_url(endpoint.url)
+    return to_json(fields) + b"\n"
 
 
 def read_rows(batches: Iterable[SubscriptionBatch], max_refused: int) -> tuple[dict[str, EndpointRow], Imported]:

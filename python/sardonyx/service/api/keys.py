@@ -70,7 +70,12 @@ def router() -> APIRouter:
 
     @routes.post("/keys", status_code=201, response_model=NewKey, responses=documented())
     def create_key(account: Caller, fields: KeyFields) -> Any:
-        """Create an API key. One that a tenant creates is its own."""
+        """Create an API key. One that a tenant creates is its own.
+
+        Once there are tenants, the operator must state `tenant`.
+        """
+        if account.tenant_id is None and len(account.stages.tenants) and "tenant" not in fields.model_fields_set:
+            raise Problem(422, "invalid_request", 'tenant: name the owner of the key; "tenant": null is the operator')
         return {"key": account.make_key(fields.name, fields.scopes, fields.expires_at, fields.tenant)}
 
     @routes.delete("/keys/{number}", status_code=204, response_class=Response, responses=documented(404))

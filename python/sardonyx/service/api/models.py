@@ -7,10 +7,11 @@ from datetime import date, datetime, timedelta
 from typing import Annotated, Any, Literal, Self, cast
 
 from fastapi import Query
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, NonNegativeFloat, PositiveFloat
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, NonNegativeFloat, PositiveFloat
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.given_times import parse_given_time
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import Language, Subscription
 from sardonyx.service.delivery.timed import outage_fields
 from sardonyx.service.joins import OpenDeadlines
@@ -403,6 +404,11 @@ class EndpointFields(_Destination):
 class EndpointState(_Destination):
     """An endpoint, and how delivery to it goes."""
 
+    url: Annotated[str, AfterValidator(shown_url)] | None = Field(
+        default=None,
+        description="For a webhook: its scheme, its host and a hash. An edit that sends this back keeps the URL.",
+        examples=["https://example.org/***5d41402a"],
+    )
     endpoint_id: str = Field(description="Its name.")
     reader_links: bool = Field(default=False, description="Whether all its messages have links that need no API key.")
     cursor: Number = Field(description="The number of the last delivered notification.")

@@ -9,6 +9,7 @@ from fastapi import APIRouter, Response
 from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import PlainTextResponse
 
+from sardonyx.service.access.rules import Caller
 from sardonyx.service.service import Service
 from sardonyx.store.db.causes import cause_of
 from sardonyx.store.db.fence import DisplacedError
@@ -37,9 +38,9 @@ def router(service: Service) -> APIRouter:
         return PlainTextResponse("ready\n")
 
     @routes.get("/metrics")
-    def metrics() -> Response:
+    def metrics(account: Caller) -> Response:
         """Metrics for Prometheus."""
-        return Response(service.metrics.text(), media_type="text/plain; version=0.0.4")
+        return Response(service.metrics.text(account.scope), media_type="text/plain; version=0.0.4")
 
     return routes
 

@@ -34,8 +34,8 @@ class FeedAddress(Model):
     """Where a feed is, and where its documents go."""
 
     url: str = Field(
-        description="The address of a feed, of a site that names its feed, or of a document. Credentials in it are "
-        "never shown again.",
+        description="The address of a feed, of a site that names its feed, or of a document. Lists show only its "
+        "scheme and host.",
         examples=["https://example.org/news.rss"],
     )
     stream: str | None = Field(
@@ -61,7 +61,7 @@ class SourceFields(FeedAddress):
 class SourceChanges(Model):
     """What is to change of an added feed. A field that is left out stays as it is."""
 
-    url: str | None = Field(default=None, description="A new address, with its credentials.")
+    url: str | None = Field(default=None, description="A new address, with its credentials. The shown one keeps it.")
     title: str | None = Field(default=None, max_length=200, description="A new title.")
     every_seconds: float | None = Field(default=None, ge=1, le=LONGEST_SECONDS, description="The polling interval.")
     notify_backlog: bool | None = Field(default=None, description=_BACKLOG)
@@ -83,7 +83,7 @@ class SourceStatus(Model):
     """A source, and how reading it goes."""
 
     id: str = Field(description="Its id in these routes.")
-    address: str = Field(description="Its URL without credentials, or its path or topic.")
+    address: str = Field(description="The scheme, the host and a hash of its URL, or its path or topic.")
     title: str | None = Field(description="The title of an added feed.")
     stream: str = Field(description="The stream of its documents.")
     tenant: str | None = Field(description="The tenant that has added it.")
@@ -156,10 +156,10 @@ class OpmlReport(Model):
     refused: list[RefusedOutline] = Field(description="The others.")
 
 
-def opml_response(account: Account) -> Response:
+def opml_response(account: Account, *, has_whole_urls: bool) -> Response:
     """The account's feeds as a download."""
     headers = {"Content-Disposition": 'attachment; filename="sardonyx.opml"', "X-Content-Type-Options": "nosniff"}
-    return Response(sources.export_opml(account), media_type=_OPML, headers=headers)
+    return Response(sources.export_opml(account, has_whole_urls=has_whole_urls), media_type=_OPML, headers=headers)
 
 
 @cache  # the routes hold no state, so all applications of a process share them
@@ -199,9 +199,9 @@ def router() -> APIRouter:
         return shown | {"url": found.url and public_url(found.url), "profile": profile, "stream": place and place[0]}
 
     @routes.get("/sources.opml", response_class=Response, responses={**documented(), 200: {"content": opml}})
-    def export_opml(account: Caller) -> Response:
-        """The caller's own feeds as OPML, without credentials."""
-        return opml_response(account)
+    def export_opml(account: Caller, request: Request) -> Response:
+        """The caller's own feeds as OPML, without credentials. Without the scope `admin`, their URLs are masked."""
+        return opml_response(account, has_whole_urls=request.state.key.allows("admin"))
 
     @routes.post(
         "/sources.opml",

@@ -27,6 +27,7 @@ class _Fields(BaseModel):
     days: int = Field(default=0, ge=0, le=3650)
     """Until it expires; 0: never."""
     tenant: str = ""
+    for_operator: bool = False
 
 
 def router(pages: Pages) -> APIRouter:
@@ -69,6 +70,9 @@ def router(pages: Pages) -> APIRouter:
         try:
             if not given.name.strip() or not given.scopes:
                 raise SettingsError("an API key needs a name and at least one scope")
+            has_choice = account.tenant_id is None and len(account.stages.tenants)
+            if has_choice and given.for_operator == bool(given.tenant.strip()):
+                raise SettingsError("either name the tenant of the API key, or tick that it is the operator's")
             secret = account.make_key(given.name.strip(), given.scopes, expiry, given.tenant.strip() or None)
         except (SettingsError, QuotaError) as error:
             return listing(account, request, given, error=error)

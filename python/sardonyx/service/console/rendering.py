@@ -24,6 +24,7 @@ from starlette.types import Scope
 
 from sardonyx import __version__, wording
 from sardonyx.errors import SardonyxError
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.console.charts import RANGES, top_of_scale
 from sardonyx.service.console.states import address_of, delivery_state
 from sardonyx.service.console.summary import Titles
@@ -159,7 +160,7 @@ class Pages:
         self._templates.filters.update(
             ago=ago, counted=counted, found=found, host=host_of, marked=marked, size=wording.byte_size
         )
-        self._templates.filters.update(address=address_of, letter_kind=letter_kind)
+        self._templates.filters.update(address=address_of, shown_url=shown_url, letter_kind=letter_kind)
         root = service.settings.root_path
         self._templates.globals.update(
             place=lambda *parts, **query: root + place(*parts, **query),

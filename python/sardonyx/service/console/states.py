@@ -6,7 +6,9 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Literal, NamedTuple
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.grants import NO_GRANT
 from sardonyx.store.reading.queries import as_endpoint
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import tenant_of
@@ -42,9 +44,9 @@ NO_CHANNEL = State(
 
 
 def address_of(endpoint: EndpointState) -> str:
-    """The recipient, or else the channel, or else the webhook's URL without its scheme, login and query."""
-    host, slash, path = (endpoint.url or "").partition("://")[2].partition("?")[0].partition("/")
-    address = endpoint.recipient or endpoint.channel or f"{host.rpartition('@')[2]}{slash}{path}".rstrip("/")
+    """The recipient, or else the channel, or else the webhook's host."""
+    host = shown_url(endpoint.url or "").partition("://")[2].partition("/")[0]
+    address = endpoint.recipient or endpoint.channel or host
     return cut(address, _ADDRESS_CHARACTERS) or endpoint.endpoint_id
 
 
@@ -79,6 +81,8 @@ def delivery_state(account: Account, endpoint: EndpointState) -> State:
         return NO_CHANNEL
     if endpoint.paused_at and endpoint.paused_reason == endpoints.PAUSED_BY_USER:
         return State("warn", "delivery paused", "Matches wait until you resume delivery.")
+    if endpoint.paused_reason == NO_GRANT:
+        return State("bad", "not allowed", "Matches wait until the operator allows the address, or you correct it.")
     if endpoint.paused_at:
         return State("bad", "not delivered", "Correct the address, or resume delivery once the receiver works again.")
     if endpoint.confirmation == "unsent":

@@ -24,6 +24,7 @@ from sardonyx.store.records import EndpointState, StoredNotification
 from sardonyx.store.scope import tenant_of
 
 __all__ = [
+    "ALL_TENANTS",
     "CONFIRMATION_DAYS",
     "ChannelSettings",
     "Destination",
@@ -62,6 +63,10 @@ class LogEntry(Protocol):
         """The notification as one line of JSON."""
 
 
+ALL_TENANTS = "*"
+"""Among the `tenants` of a channel."""
+
+
 @dataclass(frozen=True, slots=True)
 class Destination:
     """Where a user wants an endpoint's messages to go: a webhook's `url`, or a `channel` and perhaps a `recipient`."""
@@ -71,6 +76,8 @@ class Destination:
     headers: Mapping[str, str] | None = field(default=None, repr=False)
     channel: str | None = None
     recipient: str | None = None
+    tenant: str | None = None
+    """The owner of the endpoint, for `Transport.check`; None for the operator."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,7 +302,8 @@ class ChannelSettings(ConnectorSettings, frozen=True):
 
     tenants: tuple[str, ...] | None = Field(
         default=None,
-        description="The tenants that may use it. `null`: all if it has a recipient or `{tenant}`, else none.",
+        description="The tenants that may use it; `['*']` is all, if it has a recipient. By default none, or all if it "
+        "has `{tenant}`.",
     )
 
     def transport(self, name: str, context: TransportContext) -> Transport:  # noqa: ARG002

@@ -11,6 +11,7 @@ from typing import Any
 from sardonyx.errors import SettingsError
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.transports import (
+    ALL_TENANTS,
     ChannelSettings,
     Endpoint,
     Outcome,
@@ -43,8 +44,11 @@ class OpenChannel:
         transport = self.channel.transport
         if tenant is None:
             return not transport.is_per_tenant
-        # Otherwise all tenants would write to the operator's own chat or topic.
-        return transport.takes_recipient or transport.is_per_tenant if self.tenants is None else tenant in self.tenants
+        if self.tenants is None:
+            return transport.is_per_tenant
+        # Without a recipient, all tenants would write to the operator's own chat or topic.
+        is_for_all = ALL_TENANTS in self.tenants and (transport.takes_recipient or transport.is_per_tenant)
+        return is_for_all or tenant in self.tenants
 
 
 class Channels:

@@ -102,7 +102,7 @@ def filter_of(scope: Scope, subscription_id: str | None) -> Filter:
     """Selects the notifications of one subscription of a scope, or of all."""
     if subscription_id is not None:
         return "subscription_id", scope.stored(subscription_id)
-    return ("prefix", scope.prefix) if scope.prefix else None
+    return None if scope.is_everything else ("prefix", scope.prefix)
 
 
 class Follower:

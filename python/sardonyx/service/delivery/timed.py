@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import join_fields
 from sardonyx.store.details import Details, Outage
 
@@ -81,4 +82,5 @@ def fields_of(details: Details) -> dict[str, Any]:
 
 def outage_fields(outage: Outage) -> dict[str, Any]:
     """An outage for JSON."""
-    return {**{name: getattr(outage, name) for name in Outage.__slots__}, "message": str(outage)}
+    fields = {name: getattr(outage, name) for name in Outage.__slots__}
+    return fields | {"source": outage.source and shown_url(outage.source), "message": str(outage)}

@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 from urllib.parse import urlsplit
 
+from sardonyx.inputs.shown_urls import hide_url, shown_url
 from sardonyx.service.notices.conditions import KINDS, DueNotice
 from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
 from sardonyx.store import Store, feeds
@@ -65,8 +66,10 @@ _ENDED_BY = {
 
 
 def name_of(key: Key) -> str:
-    """The name of a condition's subject, as its owner writes it."""
-    return (key.stream if KINDS[key.kind].noun == "stream" else key.subject).removeprefix(prefix_in(key.subject))
+    """The name of a condition's subject, as its owner writes it; a source's URL is masked."""
+    noun = KINDS[key.kind].noun
+    name = (key.stream if noun == "stream" else key.subject).removeprefix(prefix_in(key.subject))
+    return shown_url(name) if noun == "source" else name
 
 
 def subject_labels(store: Store, conditions: Mapping[Key, Condition]) -> dict[Key, str]:
@@ -96,8 +99,8 @@ def endpoint_label(row: Any) -> str:
 def heading(key: Key, labels: Mapping[Key, str], *, ended: Condition | None = None) -> str:
     """One condition, or its end, in a few words. `labels` is the result of `subject_labels`.
 
-    >>> heading(Key("@acme:https://example.org/rss", "news", "source-failing", ""), {})
-    'The source https://example.org/rss fails'
+    >>> heading(Key("@acme:https://example.org/", "news", "source-failing", ""), {})
+    'The source https://example.org/ fails'
     >>> heading(Key("", "", "stream-warning", "time_zone_changed"), {})
     'A stream has a warning'
     """
@@ -128,7 +131,7 @@ def readable_sizes(text: str) -> str:
 def text_with_advice(key: Key, condition: Condition) -> str:
     """The text of a condition, followed by advice if the condition still lasts."""
     advice = _ADVICE.get((key.kind, key.cause)) if condition.until is None else None
-    text = readable_sizes(condition.text)
+    text = readable_sizes(hide_url(condition.text, key.subject))
     return f"{text.rstrip('.')}. {advice}" if advice else text
 
 
@@ -157,7 +160,7 @@ def _paragraph(key: Key, condition: Condition, labels: Mapping[Key, str], *, is_
         when = f"At {since}"
     else:
         when = f"From {since} to {until}" if is_end else f"Since {since}"
-    text, noun = readable_sizes(condition.text), KINDS[key.kind].noun
+    text, noun = readable_sizes(hide_url(condition.text, key.subject)), KINDS[key.kind].noun
     if noun == "source" and "://" in (address := name_of(key)):
         text = re.sub(rf"{re.escape(address)}(?=[:;,]?(?: |$))", "its address", text)
     lines = [f"{first_line}.", f"{when}: {text.rstrip('.')}."]

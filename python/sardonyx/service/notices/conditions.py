@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Literal, NamedTuple
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.clock import Clock
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service import conditions as stored
@@ -78,6 +79,7 @@ KINDS: Mapping[str, Kind] = {
     "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),
     "endpoint-loss": Kind("endpoint", "{} has lost notifications", "{} has had no further losses", _WEEK),
     "endpoint-repeat": Kind("endpoint", "{} may have got a message twice", "{} has had no further repeats"),
+    "grants-missing": Kind("", "Tenants lack a grant", "Tenants no longer lack this grant"),
     "deadlines-held": Kind(
         "", "Deadlines wait for a source", "Deadlines no longer wait for a source", is_normal_if_brief=True
     ),
@@ -208,7 +210,7 @@ class Conditions:
             if logs := logs and abs(now - self._logged_at.get(key, now - _HOUR)) >= _HOUR:
                 self._logged_at[key] = now
         if logs:
-            name = f"{key.subject} (stream {key.stream})" if key.stream else key.subject
+            name = shown_url(key.subject) + (f" (stream {key.stream})" if key.stream else "")
             _log.warning("%s: %s (logged at most hourly)", name or key.kind, " ".join(text.split()))
 
     def of(self, subject: str, stream: str) -> dict[Key, Condition]:

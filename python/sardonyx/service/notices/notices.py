@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime
 from xml.sax.saxutils import escape, quoteattr
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.joins.output import (
     HOT_KEY,
     UNCERTAIN_RESULT,
@@ -187,7 +188,7 @@ class Notices:
         self._stalled &= {(outage.source, outage.since) for outage in outages}
         for outage in (outage for outage in outages if (outage.source, outage.since) not in self._stalled):
             owner = self._tenants.owner_of(outage.source or "")
-            name = owner.scope.shown(outage.source or "")
+            name = shown_url(owner.scope.shown(outage.source or ""))
             text = (
                 f"{replace(outage, source=name)} It has made no progress for joins.hold_timeout, so totals and NEXT "
                 "no longer wait for it and are marked as uncertain, and its backlog may be late. Absences that await "

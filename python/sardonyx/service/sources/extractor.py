@@ -13,6 +13,7 @@ from sardonyx.inputs.documents import Item
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.extraction import Checksum, Link, extracted
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.identity import content_id
 from sardonyx.publishing.intake.decoding import PORTION_BYTES, Decoder, size_of
@@ -125,7 +126,7 @@ class Extractor:
         return self._failed(message, DeadLetter("source", self._secrets.mask(printable(reason))))
 
     def _failed(self, message: Message, letter: DeadLetter) -> Message:
-        place = ": ".join(dict.fromkeys(filter(None, (self._decoder.source, message.place))))
+        place = ": ".join(dict.fromkeys(filter(None, (shown_url(self._decoder.source), message.place))))
         return message._replace(payload=message.payload and self._mask(message.payload), fault=letter, place=place)
 
 

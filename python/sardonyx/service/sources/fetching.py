@@ -19,6 +19,7 @@ import aiohttp
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.feeds.links import split_credentials
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service import outgoing
 from sardonyx.service.resolver import Resolver
 from sardonyx.service.settings import ServiceSettings
@@ -122,13 +123,13 @@ class FeedPool:
         return self._hosts.setdefault((tenant, host), asyncio.Semaphore(REQUESTS_PER_HOST))
 
     def connector(
-        self, networks: outgoing.Networks, ca_file: Path | None, certificate: ClientCertificate | None
+        self, networks: outgoing.Networks, ca_file: Path | None, certificate: ClientCertificate | None, setting: str
     ) -> aiohttp.TCPConnector:
         """Connections are checked when they are opened, so only feeds with equal permissions share them."""
-        key = (networks, ca_file, certificate)
+        key = (networks, ca_file, certificate, setting)
         if key not in self._connectors:
             tls = _tls_context(ca_file, certificate) if ca_file or certificate else None
-            self._connectors[key] = outgoing.connector(networks, self.resolver, tls)
+            self._connectors[key] = outgoing.connector(networks, self.resolver, tls, setting=setting)
         return self._connectors[key]
 
     async def aclose(self) -> None:
@@ -154,7 +155,8 @@ class Fetcher:
         self._pool, self._tenant = pool, tenant
         self._proxy, self._ca_file, self._certificate = proxy, ca_file, certificate
         self._origin = origin(feed)
-        self._networks = (*pool.settings.allowed_networks, *(() if tenant else own_network(feed)))
+        networks, self._setting = outgoing.networks_of(pool.settings, is_tenant=bool(tenant))
+        self._networks = (*networks, *(() if tenant else own_network(feed)))
         self._private_headers = _basic_auth(feed) | {name.title(): each for name, each in (headers or {}).items()}
         # Some servers set a cookie and redirect to themselves.
         self._cookies = aiohttp.CookieJar()
@@ -165,20 +167,24 @@ class Fetcher:
         headers: Mapping[str, str],
         check: Callable[[str], object] = lambda _: None,
         validators: Validators | None = None,
+        name: str | None = None,
     ) -> Response | None:
         """None if it is not modified. Raises `FetchError`, as `check` does to refuse the target of a redirect.
 
         Redirects are followed here, not by aiohttp, which would pass the source's headers on to other origins.
-        Only a request for the URL of the `validators` is conditional.
+        Only a request for the URL of the `validators` is conditional. Errors show the URL masked, unless it has a
+        `name`, as a link does.
         """
-        name = split_credentials(url)[0]
+        name = name or shown_url(split_credentials(url)[0])
+        requested = name
         try:
             for _ in range(_MAX_REDIRECTS + 1):
                 conditions = {} if validators is None else validators.conditions(split_credentials(url)[0])
-                outcome = await self._request(url, {**headers, **conditions})
+                outcome = await self._request(url, requested, {**headers, **conditions})
                 if not isinstance(outcome, str):
                     return outcome
                 check(url := urljoin(url, outcome))
+                requested = shown_url(split_credentials(url)[0])
         except TimeoutError:
             raise FetchError(f"{name} did not respond in time") from None
         except (aiohttp.ClientError, OSError, ValueError) as error:
@@ -187,17 +193,18 @@ class Fetcher:
             raise FetchError(f"{name}{route}: {outgoing.reason(error)}", is_permanent=is_refused) from None
         raise FetchError(f"{name} redirects more than {_MAX_REDIRECTS} times", is_permanent=True)
 
-    async def _request(self, target: str, headers: Mapping[str, str]) -> Response | str | None:
+    async def _request(self, target: str, name: str, headers: Mapping[str, str]) -> Response | str | None:
         """A redirect gives its `Location`."""
         url, host, proxy = split_credentials(target)[0], origin(target), self._proxy
         if host is None:
-            raise FetchError(f"{url!r} is not an http or https URL")
+            raise FetchError(f"{name!r} is not an http or https URL")
         if proxy is not None:
             await outgoing.check_proxied(url, self._networks, self._pool.resolver)
         headers = {**headers, **(self._private_headers if host == self._origin else {}), **_basic_auth(target)}
         # With a proxy, the only peer is the one that the settings name.
         networks = self._networks if proxy is None else _ANYWHERE
-        connector = self._pool.connector(networks, self._ca_file, self._certificate if host == self._origin else None)
+        certificate = self._certificate if host == self._origin else None
+        connector = self._pool.connector(networks, self._ca_file, certificate, self._setting)
         sent_url = outgoing.exact_url(url)
         async with (
             self._pool.slot(host, self._tenant),
@@ -209,13 +216,13 @@ class Fetcher:
             if response.status == 304:
                 return None
             if response.status not in (200, 203) and not (response.status == 206 and "Range" in headers):
-                reason = f"{url} returned {response.status} {response.reason or ''}".rstrip()
+                reason = f"{name} returned {response.status} {response.reason or ''}".rstrip()
                 raise FetchError(reason, response.headers.get("Retry-After"), response.status)
             payload, limit = bytearray(), self._pool.settings.broker.limits.document_bytes
             async for chunk in response.content.iter_chunked(65_536):
                 payload += chunk
                 if len(payload) > limit:
-                    reason = f"{url} has more than {limit:,} bytes; raise broker.limits.document_bytes"
+                    reason = f"{name} has more than {limit:,} bytes; raise broker.limits.document_bytes"
                     raise FetchError(reason, is_permanent=True)
             return Response(url, bytes(payload), response.headers)
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from sardonyx import _core
 from sardonyx.errors import SardonyxError
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.profile import read_time
@@ -50,7 +51,7 @@ class FirstPoll:
             self._is_resumed = True
             _logger.warning(
                 "the first poll of %s was interrupted, or the source has moved; only what has appeared there since %s "
-                "UTC notifies", self._memory.source_id, f"{since:%Y-%m-%d %H:%M:%S}",
+                "UTC notifies", shown_url(self._memory.source_id), f"{since:%Y-%m-%d %H:%M:%S}",
             )  # fmt: skip
 
     def end(self) -> None:
@@ -59,7 +60,7 @@ class FirstPoll:
         if count := sources.end_backlog(self._shared.store, *self._key):
             _logger.warning(
                 "the first poll of %s has stored its backlog without notifying (notify_backlog: false); documents: %s",
-                self._memory.source_id, f"{count:,}",
+                shown_url(self._memory.source_id), f"{count:,}",
             )  # fmt: skip
 
     def mark(self, documents: Sequence[Document]) -> list[Document]:

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from sardonyx.inputs.feeds.links import mask_tokens
 from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.sources import SourceError
 from sardonyx.service.notices.conditions import Reporter
@@ -42,7 +43,7 @@ class Health:
     """
 
     def __init__(self, name: str, stream: str, clock: Clock, reporter: Reporter, *, is_pushed: bool) -> None:
-        self.name = f"{name} (stream {stream})" if stream else name
+        self.name = shown_url(name) + (f" (stream {stream})" if stream else "")
         self.failures = 0
         """Failures in a row."""
         self.duplicates = 0

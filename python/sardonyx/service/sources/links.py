@@ -70,7 +70,9 @@ class Downloader:
             # The source's headers and client certificate are for its own server alone.
             proxy, ca_file = (getattr(self._source, name, None) for name in ("proxy", "ca_file"))
             self._fetchers[prefix] = Fetcher(self._shared.pool(FeedPool), prefix, proxy=proxy, ca_file=ca_file)
-        response = await self._fetchers[prefix].get(link.url, {"Accept": ACCEPT_XML}, check=self._prefix)
+        response = await self._fetchers[prefix].get(
+            link.url, {"Accept": ACCEPT_XML}, check=self._prefix, name=public_url(link.url)
+        )
         if response is None:
             raise FetchError(f"{public_url(link.url)} returned 304 to an unconditional request", status=304)
         payload, checksum = response.payload, link.checksum

@@ -10,7 +10,8 @@ from urllib.parse import quote, unquote
 from xml.sax.saxutils import escape
 
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
-from sardonyx.inputs.feeds.links import split_credentials, tokens_of
+from sardonyx.inputs.feeds.links import public_url, split_credentials, tokens_of
+from sardonyx.inputs.shown_urls import shown_url
 
 __all__ = ["MASKED", "Masker", "Secrets", "secrets_of"]
 
@@ -23,6 +24,7 @@ _LONG = 12
 """A shorter secret may be an ordinary word, and is masked only where it has its place in a URL."""
 _SECRET_HEADER = re.compile(r"(authorization|auth|key|password|secret|token)$", re.IGNORECASE)
 _SECRET_COOKIE = re.compile(r"auth|key|login|pass|secret|sess|sid|token", re.IGNORECASE)
+_ORIGIN = re.compile(r"^\w+://[^/?#]*/?")
 _WIDE_STARTS = {
     start.encode(codec): codec for codec in ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be") for start in "\ufeff<"
 }
@@ -39,7 +41,15 @@ class Secrets:
     def __init__(self, urls: Iterable[str] = (), headers: Mapping[str, str] | None = None) -> None:
         self._tokens: dict[str, str] = {}
         found: list[tuple[str, str, str]] = []  # what precedes a secret, the secret, and a pattern for what follows
+        self._random_parts: set[str] = set()
         for url in urls:
+            rest = _ORIGIN.sub("", split_credentials(url)[0]).partition("#")[0]
+            parts = {each for each in re.split("[/?&=.]", rest) if len(each) >= _LONG and _looks_random(each)}
+            if parts := parts.difference(value for _, value in tokens_of(url)):
+                # Such a part may also be data, like the id of a channel, so only the URL as a whole is masked.
+                is_no_base = f'(?<!xml:base="{re.escape(split_credentials(url)[0])})'  # links may need that
+                found.append(("/", rest, rf"{is_no_base}(?![\w/.?#%=-]|&amp;)"))
+                self._random_parts |= parts
             for name, value in tokens_of(url):
                 self._tokens[name] = value
                 is_word = len(value) < _LONG or (name.lower() == "key" and not _looks_random(value))
@@ -78,6 +88,11 @@ class Secrets:
             with suppress(UnicodeError):
                 return self.mask(payload.decode(codec)).encode(codec)
         return self._in_bytes.sub(_MASK.encode(), payload)
+
+    def name_of(self, link: str) -> str:
+        """A link in ids and errors. It is masked if it repeats a part of the source's URL that may be a secret."""
+        name = public_url(link)
+        return shown_url(name) if any(part in name for part in self._random_parts) else name
 
     def unmask(self, url: str) -> str:
         """A link from a dead letter with its query's tokens back in place, so that it can be retried."""

@@ -15,6 +15,7 @@ from typing import Any
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.bodies import is_packed
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES, MESSAGES
@@ -122,7 +123,7 @@ class Runner:
         self._records: SeenRecords | None = None
         self.notifies_backlog, self._is_added, self._tenancy = notifies_backlog, is_added, tenancy
         self._first_poll: FirstPoll | None = None
-        self._threads = OwnThreads(f"source {name}")
+        self._threads = OwnThreads(f"source {shown_url(name)}")
         self._report_at, self._reporting = 0.0, asyncio.Lock()
         self._is_stopping = False
         self._is_asked, self._next_poll = False, asyncio.Event()

@@ -14,6 +14,7 @@ from itertools import takewhile
 from os.path import isabs
 
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import hide_url, shown_url
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.intake import Intake
@@ -119,7 +120,8 @@ class Supervisor:
 
     def extracting(self, stream: str | None, fault: str) -> Runner | None:
         """The source with `extract` that wrote a dead letter with this stream and text, if it is still followed."""
-        named = [each for each in self.runners if each.extractor is not None and fault.startswith(f"{each.name}: ")]
+        extracting = (each for each in self.runners if each.extractor is not None)
+        named = [each for each in extracting if hide_url(fault, each.name).startswith(f"{shown_url(each.name)}: ")]
         return _of_stream(named, stream)
 
     def unpacking(self, name: str | None, message: Message) -> Runner | None:
@@ -192,7 +194,9 @@ class Supervisor:
             return
         for name, stream in ended:
             into = f" (stream {stream})" if stream else ""
-            _logger.warning("%s%s is no longer followed, since the settings and options do not name it", name, into)
+            _logger.warning(
+                "%s%s is no longer followed, since the settings and options do not name it", shown_url(name), into
+            )
 
     def _predecessors(self, ended: Collection[SourceKey]) -> dict[SourceKey, list[SourceKey]]:
         """For each source that would withhold a backlog, the `ended` ones that it may replace, the likeliest first."""

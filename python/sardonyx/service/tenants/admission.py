@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, reduce
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -59,6 +59,9 @@ def stream_refusal(scope: Scope, stream: str | None) -> InvalidFieldError:
 
 def refusals(settings: ServiceSettings, caller: Scope, holdings: Holdings, table: pa.Table) -> _Refusals:
     """The rows that may not be registered, which have their stored ids. Raises `SettingsError` for a removed caller."""
+    if caller.hides_tenants:
+        yield from _naming_tenants(table)
+        return
     by_prefix: dict[str, dict[int, dict[str, Any]]] = {}
     for number, row in _prefixed_rows(table):
         by_prefix.setdefault(prefix_in(row["subscription_id"]), {})[number] = row
@@ -73,6 +76,13 @@ def refusals(settings: ServiceSettings, caller: Scope, holdings: Holdings, table
                 yield number, InvalidFieldError("a subscription and its endpoint must belong to the same tenant")
         if prefix in scopes:
             yield from _Admission(settings, scopes[prefix], holdings).refusals(own)
+
+
+def _naming_tenants(table: pa.Table) -> _Refusals:
+    """The rows with the id, the endpoint or the stream of a tenant."""
+    names = (pc.match_like(table[name], "@%:%") for name in ("subscription_id", "endpoint", "stream"))
+    for number in pc.indices_nonzero(reduce(pc.or_kleene, names).combine_chunks()).to_pylist():
+        yield number, InvalidFieldError("names such as @TENANT:NAME need an API key with the scope admin")
 
 
 def _prefixed_rows(table: pa.Table) -> Iterator[tuple[int, dict[str, Any]]]:

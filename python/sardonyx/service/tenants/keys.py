@@ -26,7 +26,7 @@ __all__ = ["SCOPES", "Key", "Keys", "needed", "read_key_file"]
 SCOPES = {
     "publish": "publish documents",
     "subscribe": "change subscriptions and endpoints",
-    "read": "read everything but API keys",
+    "read": "read everything of its owner but API keys and whole URLs",
     "admin": "do everything",
 }
 """What keys may allow."""

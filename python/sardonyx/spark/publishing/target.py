@@ -66,7 +66,8 @@ class SourceWriter(NamedTuple):
     @property
     def reader(self) -> MessageReader:
         """Reads the keys, headers and times of Kafka's records as the service does."""
-        return self.writer.intake.message_reader(MessageReader(), self.run.key.stream)
+        reader = MessageReader(obeys_stream=self.options.obey_stream_header)
+        return self.writer.intake.message_reader(reader, self.run.key.stream)
 
     def publish(self, messages: Sequence[Message]) -> Counts:
         """Publish messages in their order. Those that are stored already count as duplicates."""

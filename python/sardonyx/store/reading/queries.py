@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -326,7 +327,7 @@ class Queries:
             while len(found) <= limit and (stream := next_stream(connection, found[-1])):
                 found.append(stream)
             found = sorted({*found, *samples.streams(connection, limit)})[: limit + 1]
-        return found[1:]
+        return list(filter(self.scope.has, found[1:]))
 
     def sources(self) -> list[SourceState]:
         """The feeds, folders and topics that the service follows, with their stored ids; for a tenant, its feeds."""
@@ -335,6 +336,8 @@ class Queries:
         if self.scope.tenant is not None:
             own = sa.select(tables.feed.c.source_id).filter_by(tenant=self.scope.tenant.tenant_id)
             asked = asked.where(tables.source.c.source_id.in_(own))
+        elif self.scope.hides_tenants:
+            asked = asked.where(self.scope.owns(tables.source.c.source_id))
         # A source that was taken out of the settings is no longer due.
         asked = asked.where(tables.source.c.due_at.is_not(None) | tables.source.c.checked_at.is_(None))
         with self.store.reading() as connection:
@@ -446,7 +449,7 @@ class Queries:
     def endpoints(
         self, search_for: str = "", *, after: str = "", limit: int | None = None, only_unhealthy: bool = False
     ) -> list[EndpointState]:
-        """Endpoints whose name or destination contains a text, by name, after the name `after`; by default all.
+        """Endpoints whose name, host, channel or recipient contains a text, by name, after `after`; by default all.
 
         `only_unhealthy` selects those that are failing or paused.
         """
@@ -461,11 +464,11 @@ class Queries:
         if search_for:
             columns = (
                 sa.func.substr(_endpoint.endpoint_id, len(self.scope.prefix) + 1, type_=sa.Text),
-                _endpoint.url,
                 _endpoint.channel,
                 _endpoint.recipient,
             )
-            asked = asked.where(sa.or_(*(column.icontains(search_for, autoescape=True) for column in columns)))
+            has_text = (column.icontains(search_for, autoescape=True) for column in columns)
+            asked = asked.where(sa.or_(*has_text, _has_host(search_for)))
         if only_unhealthy:
             asked = asked.where(_IS_FAILING | _IS_PAUSED)
         key = _endpoint.endpoint_id
@@ -569,6 +572,13 @@ class Queries:
         asked = self._subscriptions(_subscription.subscription_id).filter_by(endpoint=self.scope.stored(endpoint_id))
         with self.store.reading() as connection:
             return [self.scope.shown(name) for name in connection.scalars(asked.limit(limit))]
+
+
+def _has_host(text: str) -> sa.ColumnElement[bool]:
+    """Whether a webhook's host contains a text. A search in the rest of its URL would let a reader guess that."""
+    if (found := re.fullmatch(r"(?:https?://)?([\w.:\[\]-]+)(?:/(?:\*\*\*\w*)?)?", text, re.ASCII)) is None:
+        return sa.false()
+    return _endpoint.url.regexp_match(rf"(?i)^\w+://([^/?#]*@)?[^/?#@]*{re.escape(found[1])}[^/?#@]*([/?#]|$)")
 
 
 def next_stream(connection: sa.Connection, after: str | None) -> str | None:

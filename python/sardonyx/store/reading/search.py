@@ -135,7 +135,7 @@ def find(
         asked = asked if stream is None else asked.where(_known.stream == stream)
         return list(connection.scalars(asked.order_by(_known.number).limit(limit)))
 
-    if scope.tenant is None and connection.dialect.name == "sqlite" and len(text) >= _SHORTEST:
+    if scope.is_everything and connection.dialect.name == "sqlite" and len(text) >= _SHORTEST:
         # The index gives the numbers in their order, so a text that is everywhere is found as fast as a rare one.
         phrase_and_place = "subscription_search MATCH :phrase AND rowid > :after"
         found = sa.select(sa.column("rowid", sa.Integer)).select_from(sa.table("subscription_search"))

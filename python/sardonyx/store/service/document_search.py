@@ -61,7 +61,7 @@ class DocumentReads:
             return connection.execute(query).all()
 
     def _is_visible(self, stream: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
-        is_readable = sa.true() if self._scope.streams is None else stream.in_(self._scope.streams)
+        is_readable = self._scope.reads(stream)
         return (
             is_readable if self._stream is None else is_readable & (stream == self._scope.stored_stream(self._stream))
         )
@@ -110,7 +110,8 @@ class DocumentReads:
         # With the streams in the query, SQLite might prefer their index.
         rows = self._rows(_DOCUMENTS.where(_document.number.in_(numbers))) if numbers else ()
         streams = self._scope.streams
-        found = {row[0]: Candidate(row[0], *row) for row in rows if streams is None or row.stream in streams}
+        rows = [row for row in rows if (self._scope.has(row.stream) if streams is None else row.stream in streams)]
+        found = {row[0]: Candidate(row[0], *row) for row in rows}
         if missing := list(set(numbers) - found.keys() - {0}):
             uploaded = samples.newest(self._scope, None, None, len(missing), missing)
             found |= {sample.position: sample for sample in self._as_samples(uploaded)}

@@ -16,7 +16,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import is_mail_address
 from sardonyx.service.connectors.apprise.settings import AppriseSettings
-from sardonyx.service.contracts.transports import Outcome
+from sardonyx.service.contracts.transports import ALL_TENANTS, Outcome
 
 __all__ = ["ChannelFields", "ChatFields", "MailFields", "OAuthFields", "PushFields", "fields_of"]
 
@@ -66,7 +66,7 @@ class _Fields(BaseModel):
 
     def settings(self, secret: str) -> AppriseSettings:
         """The settings of the channel. Raises `SettingsError`."""
-        tenants = None if self.tenants is None else tuple(self.tenants)
+        tenants = (ALL_TENANTS,) if self.tenants is None else tuple(self.tenants)
         return AppriseSettings(tenants=tenants, **self._settings(secret))
 
     def explain(self, failure: Outcome) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from urllib.parse import urljoin
 
 from sardonyx._core import is_json
 from sardonyx.errors import DocumentError
@@ -16,6 +15,7 @@ from sardonyx.inputs.feeds import Entry, read_feed
 from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
 from sardonyx.inputs.json_records import JSON_IS_OFF
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, has_stated_id, shortened, was_wrapped
@@ -194,5 +194,5 @@ def is_served_as_page(response: Response) -> bool:
 def _web_page(response: Response) -> FetchError:
     with suppress(ValueError):
         for link, _ in advertised_feeds(response.payload.decode(errors="replace")):
-            return FetchError(f"{response.url} is a web page; its feed is {urljoin(response.url, link)}")
-    return FetchError(f"{response.url} is a web page, not a feed")
+            return FetchError(f"{shown_url(response.url)} is a web page; it names its feed as {link}")
+    return FetchError(f"{shown_url(response.url)} is a web page, not a feed")

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 
-from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter
 from sardonyx.publishing.identity import fingerprint
 from sardonyx.service.notices.conditions import Reporter
 from sardonyx.service.sources.health import printable
+from sardonyx.service.sources.masking import Secrets
 
 __all__ = ["Losses", "abandoned", "failing_marks"]
 
@@ -48,7 +49,7 @@ class Losses:
             self._reporter.event("source-loss", text, cause="replaced")
         elif is_replaced and not self._has_logged:
             self._has_logged = True
-            _logger.warning("%s (stream %s): %s", self._reporter.subject, self._reporter.stream, text)
+            _logger.warning("%s (stream %s): %s", shown_url(self._reporter.subject), self._reporter.stream, text)
         return is_replaced and is_likely
 
     def note_overlap(self) -> None:
@@ -63,14 +64,12 @@ def abandoned(marks: Mapping[str, str], links: Collection[str]) -> list[Message]
     return [Message(None, name, fault=DeadLetter("missing_payload", f"{said}: {error}")) for name, error in failing]
 
 
-def failing_marks(
-    marks: Mapping[str, str], errors: Mapping[str, str], mask: Callable[[str], str]
-) -> dict[str, str | None]:
+def failing_marks(marks: Mapping[str, str], errors: Mapping[str, str], secrets: Secrets) -> dict[str, str | None]:
     """The changes to a source's marks after which they name only the links that fail at present, with their errors."""
     changes: dict[str, str | None] = {key: None for key in marks if key.startswith(_LINK)}
     for link, error in errors.items():
-        texts = (split_credentials(link)[0], error)
-        changes[_key(link)] = json.dumps([mask(printable(text, _CHARACTERS)) for text in texts])
+        texts = (secrets.name_of(link), error)
+        changes[_key(link)] = json.dumps([secrets.mask(printable(text, _CHARACTERS)) for text in texts])
     return changes
 
 

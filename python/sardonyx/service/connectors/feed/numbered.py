@@ -19,6 +19,7 @@ from sardonyx.inputs.extraction import ends_as_json
 from sardonyx.inputs.feeds.links import public_url
 from sardonyx.inputs.json_records import begins_like_json
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.connectors.feed.contents import is_served_as_page
@@ -136,13 +137,17 @@ class NumberedSource(Source):
                 self._context.reporter.end("source-stuck", cause="gap")
             is_untried = self._served_at is None and first in (None, number) and (newest is None or number <= newest)
             if is_untried and not await self._serves(number - 1):
-                name = public_url(self._settings.url_of(number))
+                name = self._name_of(number)
                 yield MessageBatch(
                     problem=f"no file was found yet: the server lacks {name}; check the URL and the number"
                 )
         except FetchError as error:
             reason = self._mask.secrets.mask(str(error))
             raise SourceError(reason, retry_after(error.retry_after, self._clock.now())) from None
+
+    def _name_of(self, number: int) -> str:
+        """Names a file in ids and errors, without its URL."""
+        return f"{shown_url(self._settings.name)}#{number}"
 
     async def _next(self, number: int, newest: int | None) -> Message | None:
         """As `_message`. Without a state, a file beyond a gap stands in for the newest."""
@@ -181,7 +186,7 @@ class NumberedSource(Source):
             self._context.reporter.end("source-stuck", cause="gap")
             return
         text = (
-            f"{public_url(self._settings.url_of(number))} is overdue, and no later file was found. If the provider has "
+            f"{self._name_of(number)} is overdue, and no later file was found. If the provider has "
             "skipped or restarted its numbers, set state, or give the source another URL and first number"
         )
         self._context.reporter.begin("source-stuck", text, cause="gap", since=self._clock.now() - waited)
@@ -191,12 +196,12 @@ class NumberedSource(Source):
             return None
         response = await self._fetcher.get(url, {})
         if response is None or (found := _NEWEST.search(response.payload)) is None:
-            raise SourceError(f"{public_url(url)} has neither a line with a number alone, nor sequenceNumber=NUMBER")
+            raise SourceError(f"{shown_url(url)} has neither a line with a number alone, nor sequenceNumber=NUMBER")
         return int(found[1])
 
     async def _message(self, number: int, newest: int | None) -> Message | None:
         """The file, or its dead letter; None if it is not there yet. Raises while it is worth waiting for."""
-        name, file = public_url(self._settings.url_of(number)), await self._file(number, newest)
+        name, file = self._name_of(number), await self._file(number, newest)
         payload = None if file is None else as_bytes(file.payload)
         fault = "the server does not have it" if payload is None else await self._context.work(self._damage, payload)
         if payload and self._settings.extract is None:  # the extractor needs the links, and masks what they lead to

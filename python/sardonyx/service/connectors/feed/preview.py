@@ -24,6 +24,7 @@ from sardonyx.inputs.feeds.formats import evaluate
 from sardonyx.inputs.feeds.links import feed_address, first_link, public_url, split_credentials
 from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
 from sardonyx.inputs.repair import Repairer
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.sources.fetching import ACCEPT_XML, Fetcher, FetchError, Response, origin
@@ -106,7 +107,7 @@ class Previewer:
                 return Finding(None, tuple(choices))
             response = await self._get(url := chosen[0])
             if (read := await self._work(partial(self._read, response, Secrets([url])))) is None:
-                raise FetchError(f"{public_url(url)}, which the page names as its feed, is a web page too")
+                raise FetchError(f"{shown_url(url)}, which the page names as its feed, is a web page too")
         found: Finding = read[0]
         for entry in read[1][:_PROBED_LINKS]:
             if found.profile and (linked := await self._linked(entry, found.profile, response.url, expects_links)):
@@ -116,7 +117,7 @@ class Previewer:
 
     async def _get(self, url: str, **headers: str) -> Response:
         if (response := await self._fetcher.get(url, headers)) is None:
-            raise FetchError(f"{public_url(url)} returned 304 to an unconditional request")
+            raise FetchError(f"{shown_url(url)} returned 304 to an unconditional request")
         return response
 
     def _read(self, response: Response, secrets: Secrets) -> tuple[Finding, list[Entry]] | None:
@@ -140,7 +141,7 @@ class Previewer:
             if self._repairer.check(decoded := apply_charset(payload, content_type))[1]:
                 return self._document(response, secrets), []
             self._repairer.advise(error, decoded)
-            raise FetchError(f"{response.url} is neither a feed nor a web page: {error}") from None
+            raise FetchError(f"{shown_url(response.url)} is neither a feed nor a web page: {error}") from None
         repairs = (*feed.repairs, MASKED) if mask.has_masked else feed.repairs
         return Finding(None, (), _cut(title, TITLE_CHARACTERS), own, True, count, excerpts, repairs), first
 

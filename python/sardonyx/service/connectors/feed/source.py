@@ -19,6 +19,7 @@ from sardonyx.inputs.extraction import Extracted, Link, extracted
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.feeds.links import first_link, public_url, split_credentials
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, shortened
@@ -110,8 +111,8 @@ class FeedSource(Source):
         self.delay_seconds = pool.start_delay(settings.feed, seconds)
         self._context, self._memory, self._stream = context, context.memory, context.stream
         self._intake, self._clock, self._work = context.shared.intake, context.shared.clock, context.work
-        self._name = settings.name
-        if settings.headers or self._name != settings.feed:
+        self._name = shown_url(settings.name)
+        if settings.headers or settings.name != settings.feed:
             # The name omits the account, and with another account's validators the server would hide new entries.
             self._memory.keep_validators_private()
         self._url, self._extract = settings.feed, settings.extract
@@ -125,8 +126,10 @@ class FeedSource(Source):
         tenant = "" if context.tenancy is None else context.tenancy.prefix
         self._fetcher = settings.fetcher(pool, settings.feed, tenant)
         self._id = self._memory.source_id.removeprefix(tenant)
-        """Names its documents, whose readers must not learn of the tenant."""
-        decoder = self._intake.decoder(self._name, settings.record, settings.skip_repeated_records)
+        """The key of the mark of a whole response."""
+        self._label = shown_url(self._id)
+        """Names its documents, whose readers must learn neither the tenant nor the URL."""
+        decoder = self._intake.decoder(settings.name, settings.record, settings.skip_repeated_records)
         decoder.mask = self._mask = context.masker
         watch(decoder, context.reporter)
         self._warn, self._mask_error = decoder.warn, context.masker.secrets.mask
@@ -184,7 +187,7 @@ class FeedSource(Source):
         """The batches for what a response holds."""
         memory, repairs = self._memory, " ".join(sorted(contents.repairs)) or None
         if repairs not in (None, memory.repairs):
-            _logger.warning("the feed %s is not well-formed and was repaired: %s", memory.source_id, repairs)
+            _logger.warning("the feed %s is not well-formed and was repaired: %s", shown_url(memory.source_id), repairs)
         memory.repairs = repairs
         if self._record is not None and not (contents.entries or contents.errors):
             note_records(self._context.reporter, self._record, bool(contents.documents))
@@ -192,9 +195,9 @@ class FeedSource(Source):
             if any(mark.startswith(ENTRY) for mark in memory.items.values()):
                 contents.errors.append(f"{self._name} was a feed, and now serves another document, perhaps an error")
             ((version, document),) = contents.documents.items()
-            return self._whole(version, {self._id: document.payload})
+            return self._whole(version, {self._label: document.payload})
         if self._repeats_records and not contents.entries:
-            records = {f"{self._id}#{key}": each.payload for key, each in contents.documents.items()}
+            records = {f"{self._label}#{key}": each.payload for key, each in contents.documents.items()}
             return self._whole(fingerprint(response.payload), records)
         return self._parts(contents, known, response.url)
 
@@ -216,7 +219,7 @@ class FeedSource(Source):
 
     async def _messages(self, found: Mapping[str, Extracted]) -> AsyncGenerator[MessageBatch]:
         """The JSON messages that are new. The runner extracts their documents."""
-        name = self._id
+        name = self._label
         if alone := [(key, each) for key, each in found.items() if not each.suffix]:
             key, only = alone[0]
             # In a stream of events, releases up to 0.7.0 took the hash of the whole message for its version.
@@ -226,7 +229,7 @@ class FeedSource(Source):
         else:
             # If no message has stayed, the links may be signed anew at every poll, and lead to the same files.
             has_stable_links = self._has_events and not self._memory.present.keys().isdisjoint(found)
-            repeats = None if self._repeats_records or has_stable_links else f"a file of {name}"
+            repeats = None if self._repeats_records or has_stable_links else f"a file of {self._id}"
             former_keys = {key: _content_key(each) for key, each in found.items()}
             unseen = await self._work(self._snapshots.unseen, found, former_keys)
             # The runner compares the records of all messages. Known links are not followed again, and it lacks these.
@@ -277,7 +280,7 @@ class FeedSource(Source):
 
     def _parse(self, response: Response) -> tuple[Contents, set[str]]:
         """What a response holds, and what an earlier release published of it."""
-        contents = self._contents.of_source(response, self._id)
+        contents = self._contents.of_source(response, self._label)
         if contents.is_document or (self._repeats_records and not contents.entries):
             return contents, set()
         if self._record is not None and not contents.entries:
@@ -438,7 +441,7 @@ class FeedSource(Source):
                 yield MessageBatch(own, policy=FILES, is_backlog=is_backlog)
         self._retries = {key: retry for key, retry in self._retries.items() if key in failed}
         errors = {links[key]: failed[key] for key in failed if key in links}
-        marks.update(failing_marks(self._memory.items, errors, self._mask_error))
+        marks.update(failing_marks(self._memory.items, errors, self._mask.secrets))
         yield MessageBatch(abandoned(self._memory.items, links.values()), policy=FILES)
 
     async def _linked(self, entry: Entry, target: _Target) -> list[Document] | str:
@@ -452,7 +455,7 @@ class FeedSource(Source):
         if not isinstance(target, str):
             return target
         if (moment := self._not_before.get(target)) is not None:
-            return f"{public_url(target)} asked to wait until {moment:%H:%M} UTC"
+            return f"{self._mask.secrets.name_of(target)} asked to wait until {moment:%H:%M} UTC"
         try:
             return await self._fetch_link(target, is_last_attempt=retry.failures >= _REPAIRS)
         except FetchError as failure:
@@ -479,8 +482,8 @@ class FeedSource(Source):
 
     async def _fetch_link(self, link: str, *, is_last_attempt: bool) -> list[Document]:
         """Raises `FetchError`, also for a broken document that its publisher may still correct."""
-        name = self._mask(public_url(link))
-        response = await self._fetcher.get(link, {"Accept": ACCEPT_XML})
+        name = self._mask(self._mask.secrets.name_of(link))
+        response = await self._fetcher.get(link, {"Accept": ACCEPT_XML}, name=name)
         if response is None:
             raise FetchError(f"{name} returned 304 to an unconditional request")
         try:

@@ -17,6 +17,7 @@ from sardonyx.inputs.encoding import declared_encoding
 from sardonyx.inputs.feeds.entries import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, shortened
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
@@ -70,7 +71,7 @@ def warn_of_old_prefixes(context: Context, entry: Entry, profile: Profile) -> No
         _logger.warning(
             "the feed %s is in the namespace %s, which subscriptions such as %r do not bind to the prefix %s, so they "
             "miss its entries; add it to their namespaces, or register filters again without namespaces",
-            memory.source_id, uri, name, profile.name,
+            shown_url(memory.source_id), uri, name, profile.name,
         )  # fmt: skip
 
 

@@ -42,6 +42,11 @@ class TopicSettings(SourceSettings, frozen=True):
         min_length=1,
         description="The consumer group for its offsets. By default `sardonyx-service-ID-STREAM`.",
     )
+    obey_stream_header: bool | None = Field(
+        default=None,
+        description="Whether a record's header `stream` names its stream, so that producers can reach every stream. "
+        "Unless this is stated, a record that names another stream is a dead letter.",
+    )
     runs_on: Literal["service", "spark"] = Field(
         default="service",
         description="Who reads and matches the topic. With `spark`, that is `sardonyx run --service FILE`.",
@@ -91,14 +96,18 @@ class TopicSettings(SourceSettings, frozen=True):
         group = self._group(context.service_id, context.stream)
         skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
         history = f"{self.name} {group}" if skips_history else None
-        topic = TopicSource(context, cluster, self._topics[0], group, history, partial(self._label, context))
+        label = partial(self._label, context)
+        topic = TopicSource(
+            context, cluster, self._topics[0], group, history, label, obeys_stream=self.obey_stream_header
+        )
         if self.runs_on == "spark":
             return SparkTopicSource(context, self.spark_options(context.service_id, context.stream), topic)
         return topic
 
     def spark_options(self, service_id: str, stream: str) -> Options:
         """The settings of this source that Spark's tasks need."""
-        return Options(self.record, self.skip_repeated_records, self._group(service_id, stream), self.ignore_formatting)
+        group = self._group(service_id, stream)
+        return Options(self.record, self.skip_repeated_records, group, self.ignore_formatting, self.obey_stream_header)
 
     def _label(self, context: Any) -> str:
         """Keeps its records apart from those of an equally named topic of its stream on another cluster. It blocks."""

@@ -58,6 +58,8 @@ class TopicSource(KafkaLink):
         group: str,
         skips_history_as: str | None,
         label: Callable[[], str] = str,
+        *,
+        obeys_stream: bool | None = True,
     ) -> None:
         """With a name it skips the history, but only the first time for that name in this store.
 
@@ -68,7 +70,7 @@ class TopicSource(KafkaLink):
         self._store, self._stream = context.shared.store, context.stream or None
         self._shared, self._key = context.shared, Key(context.memory.source_id, context.stream)
         self._marks = context.marks
-        self._messages = context.shared.intake.message_reader(MessageReader(), self._stream)
+        self._messages = context.shared.intake.message_reader(MessageReader(obeys_stream=obeys_stream), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._topic_id: str | None = None
@@ -81,7 +83,8 @@ class TopicSource(KafkaLink):
             self._connection, topic, context.marks, context.shared.intake.has_deadlines
         )
         self._named = NamedStreams(context)
-        self.other_streams = self._named.names
+        self._obeys_stream = obeys_stream
+        self.other_streams = self._named.names if obeys_stream else ()
 
     async def batches(self) -> AsyncGenerator[MessageBatch]:
         """The records after the committed offsets; see `Reader.open`."""
@@ -139,6 +142,8 @@ class TopicSource(KafkaLink):
         self._filtered.update(
             each.stream or self._stream for each, its in zip(messages, records, strict=True) if self._is_filtered(its)
         )
+        if not self._obeys_stream:
+            return MessageBatch(messages)
         marks, self.other_streams = self._named.note(messages), self._named.names
         return MessageBatch(messages, marks=marks)
 

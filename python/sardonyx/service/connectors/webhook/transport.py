@@ -6,17 +6,20 @@ import asyncio
 import base64
 import hashlib
 import json
+import re
 import secrets
 import time
 from datetime import timedelta
+from functools import partial
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urljoin, urlsplit
 
 import aiohttp
 from pydantic_core import to_json
 from standardwebhooks import Webhook
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service import outgoing
 from sardonyx.service.connectors.webhook.headers import check_headers
 from sardonyx.service.connectors.webhook.limiter import Limiter, host_of
@@ -63,18 +66,22 @@ class WebhookTransport(Transport):
 
     def __init__(self, context: TransportContext) -> None:
         settings: WebhookSettings = context.settings.webhooks
-        self._settings, self._clock, self._networks = settings, context.clock, context.settings.allowed_networks
+        self._settings = settings
+        self._clock = context.clock
+        self._networks_of = partial(outgoing.networks_of, context.settings)
         self._limiter = Limiter(settings.concurrency)
-        self._client: aiohttp.ClientSession | None = None
+        self._clients: dict[bool, aiohttp.ClientSession] = {}
+        """For tenants and for the operator. A connection is checked only when it is made, so they share none."""
         self._timeout = aiohttp.ClientTimeout(total=_ANSWER_SECONDS)
         self._checked: dict[tuple[object, ...], float] = {}
 
     def check(self, destination: Destination) -> None:
         """Raise `SettingsError` for an address or a header that is not allowed."""
         url = destination.url or ""
-        origin, now = _origin(url), time.monotonic()
+        is_tenant = destination.tenant is not None
+        origin, now = (is_tenant, *_origin(url)), time.monotonic()
         if now >= self._checked.get(origin, now):
-            outgoing.check_url(url, self._networks)
+            outgoing.check_url(url, *self._networks_of(is_tenant=is_tenant))
             if len(self._checked) >= _CHECKED_HOSTS:
                 self._checked.clear()
             self._checked[origin] = now + _CHECKED_SECONDS
@@ -88,6 +95,7 @@ class WebhookTransport(Transport):
         """The secrets and headers that change. Raises `SettingsError` if headers would move to another host."""
         values = self._signing(destination.secret, known)
         if destination.headers is not None:
+            check_headers(destination.headers, destination.url or "")  # a masked URL has hidden its credentials
             return values | {"headers": json.dumps(dict(destination.headers))}
         # Otherwise whoever may change the URL could read the values at a server of their own.
         if known and known.header_names and urlsplit(known.url or "")[:2] != urlsplit(destination.url or "")[:2]:
@@ -110,6 +118,7 @@ class WebhookTransport(Transport):
             headers = json.loads(row.headers or "{}")
             # A receiver may quote what it refuses, also without a scheme such as Bearer.
             hidden = [each for value in headers.values() for each in (value, *value.split()[-1:]) if each[3:]]
+            hidden += _secret_parts(row.url)
             signers = [Webhook(key) for key in (row.secret, row.former_secret) if key]
             state.update(headers=headers, hidden=hidden, signers=signers, is_slow=row.attempts > 0)
         async with self._limiter.slot(row.url, is_slow=state["is_slow"]):
@@ -133,16 +142,18 @@ class WebhookTransport(Transport):
             "webhook-timestamp": str(int(moment.timestamp())),
             "webhook-signature": " ".join(each.sign(name, moment, body) for each in signers),
         }
-        if self._client is None:
-            self._client = outgoing.client(self._networks)
+        if (is_tenant := message.endpoint.tenant is not None) not in self._clients:
+            self._clients[is_tenant] = outgoing.client(*self._networks_of(is_tenant=is_tenant))
         try:
             # A redirect could lead anywhere, and change what is sent.
-            async with self._client.post(
+            async with self._clients[is_tenant].post(
                 outgoing.exact_url(row.url), data=body, headers=headers, allow_redirects=False, timeout=self._timeout
             ) as response:
                 start = "" if response.content.at_eof() else await _start(response)
                 if 300 <= response.status < 400:
-                    start = f"redirects are not followed; it leads to {response.headers.get('Location', 'nowhere')}"
+                    location = response.headers.get("Location")
+                    target = shown_url(urljoin(row.url, location)) if location else "nowhere"
+                    start = f"redirects are not followed; it leads to {target}"
                 return response.status, start, retry_after(response.headers.get("Retry-After"), moment)
         except TimeoutError:
             return None, f"no response within {self._timeout.total:g} s", None
@@ -151,9 +162,20 @@ class WebhookTransport(Transport):
 
     async def close(self) -> None:
         """Close all connections."""
-        client, self._client = self._client, None
-        if client is not None:
-            await client.close()
+        while self._clients:
+            await self._clients.popitem()[1].close()
+
+
+def _secret_parts(url: str) -> list[str]:
+    """The parts of a URL that a receiver may quote. Short parts may be ordinary words, and count only in their place.
+
+    >>> sorted(_secret_parts("https://example.org/to/0123456789ab?as=json"))
+    ['/to/0123456789ab', '0123456789ab', 'as=json']
+    """
+    parts = urlsplit(url)
+    pieces = [each for each in re.split("[/&=:]", f"{parts.username}/{parts.path}/{parts.query}") if each[7:]]
+    found = {each for each in (parts.password or "", parts.path, parts.query, *pieces) if each[3:]}
+    return list(found | set(map(unquote, found)))
 
 
 def _origin(url: str) -> tuple[object, ...]:

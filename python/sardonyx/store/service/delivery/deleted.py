@@ -76,7 +76,12 @@ def up_to(connection: sa.Connection, key: tuple[str, str] | None) -> int:
 
     For an endpoint and for a subscription that is not registered, other notifications of the owner count too.
     """
-    if not (of_all := int(connection.scalar(_OF_ALL) or 0)) or key is None or key[0] == "endpoint":
+    if (
+        not (of_all := int(connection.scalar(_OF_ALL) or 0))
+        or key is None
+        or key == ("prefix", "")
+        or key[0] == "endpoint"
+    ):
         return of_all
     kind, name = key
     is_known = kind == "prefix" or connection.scalar(_IS_REGISTERED, {"name": name}) is not None

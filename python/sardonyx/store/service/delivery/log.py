@@ -73,7 +73,7 @@ def read_any(
     wanted = sa.or_(_notification.endpoint.is_not(None), column.in_(names))
     if prefixes:
         wanted |= has_prefix(column) & prefix_of(column).in_(prefixes)
-    is_all = None in keys or len(names) + len(prefixes) > _MANY_FOLLOWED
+    is_all = None in keys or "" in prefixes or len(names) + len(prefixes) > _MANY_FOLLOWED
     asked = _between(after, up_to, limit, sa.true() if is_all else wanted)
     read_within = partial(read_page, most_bytes=most_bytes, payload_bytes=LONGEST_PAYLOAD, longest=longest)
     return read_around(store, asked, lambda connection, query: read_within(connection, store.notification_ids, query))
