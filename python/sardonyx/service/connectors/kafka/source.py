@@ -13,14 +13,14 @@ from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.high_watermarks import long_transaction_warning
 from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
-from sardonyx.publishing.identity import fingerprint
 from sardonyx.service.connectors.kafka.producer import Prefilter, Producer
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.service.sources.pipelines import PipelineSource, new_loss, take_back
+from sardonyx.store import kafka_offsets
 from sardonyx.store.pipelines import Key, Options
-from sardonyx.store.service import kafka_offsets, outbox, pipelines
+from sardonyx.store.service import outbox, pipelines
 
 __all__ = ["KafkaLink", "SparkTopicSource", "TopicSource"]
 
@@ -160,11 +160,8 @@ class TopicSource(KafkaLink):
     async def _follow_topic(self, topic_id: str) -> None:
         """The records of a re-created topic get other names than the records that had their offsets."""
         if topic_id != self._topic_id:
-            is_new = await asyncio.to_thread(
-                kafka_offsets.is_recreated, self._store, self._group, self._topic, topic_id
-            )
-            label = await asyncio.to_thread(self._label)
-            self._prefix = label + self._topic + (f"~{fingerprint(topic_id)[:8]}" if is_new else "")
+            name = await asyncio.to_thread(kafka_offsets.name_in_ids, self._store, self._group, self._topic, topic_id)
+            self._prefix = await asyncio.to_thread(self._label) + name
             self._topic_id = topic_id
 
     def _disconnect(self) -> None:
