@@ -43,6 +43,7 @@ LOCAL = {"broker.threads", "broker.register_rows"}
 CONNECTIONS = {"store", "schema_name", "kafka"}
 SERVICE_ONLY = {
     "data", "host", "port", "public_url", "time_zone", "trusted_proxies", "limits", "allowed_networks", "webhooks",
+    "tenant_networks",
     "channels", "notices", "retention_connections", "join_queue_bytes", "publisher_retry_seconds", "log_format", "site",
 }  # fmt: skip
 NAMING_A_SOURCE = {"kafka", "topic", "runs_on", "pipeline"}

@@ -47,7 +47,8 @@ def table_in(admin):
 
 @contextmanager
 def reading(folder, admin, topic, events=True, **source):
-    streams = {"shop": {"sources": [{"kafka": "main", "topic": topic, **source}], "events": events}}
+    source = {"kafka": "main", "topic": topic, "obey_stream_header": True, **source}
+    streams = {"shop": {"sources": [source], "events": events}}
     service = make(folder, kafka={"main": admin.cluster}, streams=streams)
     for stream in ("shop", "other", "doors"):
         service.register(Subscription(stream, WANTED, stream=stream))
@@ -72,7 +73,7 @@ def at_a_site(records, limits=None, **options):
 def test_in_the_service_and_at_a_site(admin, tmp_path):
     topic = table_in(admin)
     with reading(tmp_path, admin, topic) as service:
-        until(lambda: has_last(service) and len(service.dead_letters()) >= 5, "the last record")
+        until(lambda: has_last(service) and len(service.dead_letters()) >= 4, "the last record")
         assert_read_alike("kafka", *stored_by(service))
     assert_read_alike("site", *at_a_site(map(clients.received, admin.read(topic)), key_is_id=True)[:2])
 

@@ -27,7 +27,8 @@ Open = Callable[..., AbstractAsyncContextManager[Service]]
 
 def make(folder: Path, clock: SimulatedClock | None = None, **settings: Any) -> Service:
     """A service that is not started; its endpoints may be on this machine."""
-    return Service(ServiceSettings(**{"data": folder / "data", "allowed_networks": LOOPBACK, **settings}), clock)
+    networks = {"allowed_networks": LOOPBACK, "tenant_networks": LOOPBACK}
+    return Service(ServiceSettings(**{"data": folder / "data", **networks, **settings}), clock)
 
 
 def stop_jobs(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:

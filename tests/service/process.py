@@ -29,7 +29,8 @@ class Process:
     ) -> None:
         folder.mkdir(exist_ok=True)
         config = folder / "service.yaml"
-        given = {"data": str(folder / "data"), "port": 0, "allowed_networks": ["127.0.0.0/8"], **settings}
+        networks = {"allowed_networks": ["127.0.0.0/8"], "tenant_networks": ["127.0.0.0/8"]}
+        given = {"data": str(folder / "data"), "port": 0, **networks, **settings}
         config.write_text(yaml.safe_dump(given))
         self._errors = open(folder / "errors", "ab")  # noqa: SIM115  closed by `end`
         command = forking.command("serve", "--config", str(config), *options, constants=constants)

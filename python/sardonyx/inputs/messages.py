@@ -24,6 +24,7 @@ __all__ = [
     "PART",
     "QUEUES",
     "SERVICE",
+    "TOPICS",
     "KafkaKey",
     "Message",
     "MessageReader",
@@ -140,7 +141,7 @@ class Reading(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class MessageReader:
-    """The options are the differences between the ways in; the defaults are those for a site's topics. Thread-safe.
+    """The options are the differences between the ways in. Thread-safe.
 
     >>> message = MessageReader().read(b"<a/>", {"stream": "alerts"}, "all-0-7", key=b"m1").message
     >>> message.name, message.document_id, message.stream
@@ -228,6 +229,8 @@ class MessageReader:
         return Reading(with_suffix(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
 
 
+TOPICS = MessageReader(obeys_stream=None, refuses_unreadable_time=False)
+"""For the service's Kafka sources, whose producers may use the headers `stream` and `timestamp` for other purposes."""
 QUEUES = MessageReader(obeys_stream=False, refuses_unreadable_time=False, empty_fault="the message has no body")
 """For MQTT, AMQP and STOMP, whose publishers may use the headers `stream` and `timestamp` for other purposes."""
 

@@ -23,9 +23,10 @@ def test_deadlines_fire_once_the_topic_is_read_and_wait_while_it_is_not(tmp_path
     admin.send(topic, [(f"o{n}", f"<order><id>{n}</id></order>") for n in (1, 2)], headers=dated)
     shipped = {"timestamp": "2025-05-01T00:00:00.1Z", "stream": "depot"}
     admin.send(topic, [("s2", "<ship><order>2</order></ship>")], headers=shipped)
+    source = {"kafka": "main", "topic": topic, "group": topic, "obey_stream_header": True}
     settings = {
         "kafka": {"main": admin.cluster},
-        "streams": {"shop": {"sources": [{"kafka": "main", "topic": topic, "group": topic}], "events": False}},
+        "streams": {"shop": {"sources": [source], "events": False}},
         "broker": {"joins": {"lateness": 0, "grace": "0 s"}},
     }
     service = make(tmp_path, **settings)

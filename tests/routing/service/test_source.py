@@ -69,22 +69,37 @@ def test_records_become_documents_or_dead_letters(tmp_path: Path, cluster: tuple
     writer.abort_transaction()
     admin.send(topic, [("last", "<order/>")])
 
-    with reading(tmp_path, admin.cluster, topic=topic, group=topic) as (service, client):
+    with reading(tmp_path, admin.cluster, topic=topic, group=topic, obey_stream_header=True) as (service, client):
         end = admin.read(topic)[-1].offset() + 1
         until(lambda: admin.offsets(topic).get((topic, 0), (0,))[0] == end, "the offsets")
         changed = "o1#" + fingerprint("<order total='300'/>")
         assert stored(service) == [
             ("shop", "o1"), ("shop", f"{topic}-0-2"), ("shop", changed), ("shop", "a\\x00b"), ("other", "o2"),
-            ("alerts", cap.facts(alert).document_id), ("shop", "last"),
+            ("alerts", cap.facts(alert).document_id), ("shop", "undated"), ("shop", "last"),
         ]  # fmt: skip
         assert [each.document_id for each in service.notifications()] == ["o1", changed, "o2"]
         assert service.documents(stream="other")[0].timestamp == datetime(2026, 5, 1, 10, tzinfo=UTC)
         assert {(each.document_id, each.kind) for each in service.dead_letters()} == {
-            ("torn", "not_well_formed"), ("empty", "missing_payload"), ("undated", "timestamp"),
-            (f"{topic}-0-9", "invalid_field"),
+            ("torn", "not_well_formed"), ("empty", "missing_payload"), (f"{topic}-0-9", "invalid_field"),
         }  # fmt: skip
+        assert "the time of a record is ignored" in service.sources()[0].warnings[0]
         until(lambda: service.sources() and service.sources()[0].succeeded_at, "the state")
         assert f'timestamp_seconds{{source="kafka:main/{topic}"}} 1' in client.get("/metrics").text
+
+
+@pytest.mark.parametrize(("obeys", "streams"), [(None, ["shop"]), (False, ["shop", "shop"])])
+def test_a_header_leads_into_no_other_stream(
+    tmp_path: Path, cluster: tuple[str, Line], obeys: Any, streams: Any
+) -> None:
+    admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
+    admin.create(topic)
+    admin.send(topic, [("salary", "<salary/>")], headers={"stream": "public"})
+    admin.send(topic, [("last", "<order/>")], headers={"stream": "shop"})
+    with reading(tmp_path, admin.cluster, topic=topic, obey_stream_header=obeys) as (service, _):
+        until(lambda: ("shop", "last") in stored(service), "the last record")
+        assert [stream for stream, _ in stored(service)] == streams
+        letters = [(each.stream, "obey_stream_header" in each.message) for each in service.dead_letters()]
+        assert letters == ([("shop", True)] if obeys is None else [])
 
 
 def test_a_record_that_is_read_again_is_a_duplicate_but_one_that_is_sent_again_is_an_event(
@@ -182,7 +197,11 @@ def test_a_group_with_members_is_left_alone(tmp_path: Path, cluster: tuple[str, 
         ({"main": "user:s3cret"}, {"kafka": "main", "topic": "t"}, "kafka.main must be a mapping"),
         (None, {"kafka": "main"}, "needs a topic"),
         (None, {"kafka": "main", "topic": "^all.*"}, "needs a topic"),
-        (None, {"kafka": "main", "topic": "t", "folder": "in"}, "topic, group and runs_on go with kafka"),
+        (
+            None,
+            {"kafka": "main", "topic": "t", "folder": "in"},
+            "topic, group, obey_stream_header and runs_on go with kafka",
+        ),
         (None, {"folder": "in", "topic": "t"}, "need kafka"),
         ({"main": {"bootstrap.servers": "${SDX_UNSET}"}}, {"kafka": "main", "topic": "t"}, "variable SDX_UNSET"),
         ({"main": {"bootstrap.servers": "", "sasl.pasword": "s3cret"}}, {"folder": "in"}, "kafka.main: .*sasl.pasword"),

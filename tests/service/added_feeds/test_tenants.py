@@ -50,7 +50,7 @@ def test_quotas_bound_the_number_and_the_interval(site, web):
 
 
 def test_a_tenants_address_allows_no_internal_network(site, web):
-    operator = site.start(allowed_networks=())
+    operator = site.start(tenant_networks=())
     acme = tenant(site)
     web.put("/feed", news(1))
     for url in (f"{web.url}/feed", f"{web.url}/feed".replace("127.0.0.1", "localhost")):
@@ -63,14 +63,14 @@ def test_a_tenants_address_allows_no_internal_network(site, web):
 
 
 def test_polls_and_links_are_checked_too(site, web):
-    site.start(allowed_networks=["127.0.0.1/32"], streams={"alerts": {"profile": "cap"}})
+    site.start(tenant_networks=["127.0.0.1/32"], streams={"alerts": {"profile": "cap"}})
     acme, elsewhere = tenant(site, streams=("alerts",)), web.url.replace("127.0.0.1", "127.0.0.2")
     web.put("/feed", rss())
     source = add(acme, f"{web.url}/feed")
     web.put("/feed", rss(item("1", link=f"{elsewhere}/a.xml")))
     poll_again(acme, source)
     assert "127.0.0.2 is an internal address" in polled(acme, source, "entries_failing")["error"]
-    site.start(allowed_networks=())
+    site.start(tenant_networks=())
     assert "127.0.0.1 is an internal address" in polled(acme, source, "failing")["error"]
     assert site.service.stages.supervisor.progress() == []  # no deadline waits for it
 
@@ -112,7 +112,7 @@ def test_an_edit_keeps_to_the_tenants_limits_whoever_makes_it(site, web):
     path = f"/v1/sources/{add(acme, f'{web.url}/feed')['id']}"
     tenant(site, "other").refused(404, "PATCH", path, {"title": "Mine"})
     assert "too short" in acme.refused(422, "PATCH", path, {"every_seconds": 60})
-    operator = site.start(allowed_networks=())
+    operator = site.start(tenant_networks=())
     web.put("/inside", news(2))
     assert "internal" in operator.refused(422, "PATCH", path, {"url": f"{web.url}/inside"})
     assert operator.ok("PATCH", path, {"title": "Theirs"})["tenant"] == "acme"

@@ -18,7 +18,8 @@ class Node:
         folder.mkdir()
         self.data, self._output = folder / "data", folder / "output"
         config = folder / "service.yaml"
-        given = {"data": str(self.data), "port": 0, "allowed_networks": ["127.0.0.0/8"], **settings}
+        networks = {"allowed_networks": ["127.0.0.0/8"], "tenant_networks": ["127.0.0.0/8"]}
+        given = {"data": str(self.data), "port": 0, **networks, **settings}
         config.write_text(yaml.safe_dump(given))
         command = [sys.executable, "-m", "sardonyx", "serve", "--standby", "--config", str(config)]
         with open(self._output, "wb") as output:

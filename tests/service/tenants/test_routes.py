@@ -1,22 +1,19 @@
-"""Every route and page, tried with another tenant's key."""
+"""Every route and page, tried with every kind of key."""
 
-import asyncio
-import itertools
 import json
+import logging
 import re
-from urllib.parse import quote, unquote, unquote_plus, urlencode
+from typing import NamedTuple
+from urllib.parse import quote, unquote, unquote_plus
 
 import pytest
 
 from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
-from sardonyx.service.accounts.sources import _id
-from tests.service.tenants.conftest import JOIN, User
-
-SECRET = "s3cret"
-"""In everything that the victim owns, and in the stream that only it reads."""
-VICTIM = f"{SECRET}-corp"
-HOOK = "http://127.0.0.1:9/"
-FEED = f"{HOOK}{SECRET}.rss"
+from tests.service.clock import SimulatedClock
+from tests.service.tenants import marks
+from tests.service.tenants.conftest import User
+from tests.service.tenants.marks import FEED_URLS, GRANTED, HOOK_URLS, OPERATORS, SIGNING, VICTIM, VICTIMS
+from tests.service.tenants.probing import NAMED, Requests, response_to
 
 
 def routes_of(app):
@@ -35,149 +32,116 @@ def test_a_route_without_a_rule_is_closed_to_tenants(site):
     assert "tenant's API key cannot" in site.tenant("acme").refused(403, "GET", "/v1/added")
 
 
-def furnish(site):
-    """A tenant with one of everything."""
-    operator, private = site.operator, f"{SECRET}-stream"
-    victim = site.tenant(VICTIM, ["shop", private], publish_streams=["shop"], feeds=1)
-    for user in (victim, operator):
-        user.ok("POST", "/v1/sources.opml?stream=shop", f"<opml><outline text='{SECRET}' xmlUrl='{FEED}'/></opml>")
-    assert {each["id"] for each in operator.get("/v1/sources")} == set(VALUES["source_id"])
-    victim.ok("PUT", f"/v1/endpoints/{SECRET}-owner", {"url": HOOK + SECRET})
-    victim.ok("PUT", "/v1/endpoints/hook", {"url": HOOK + SECRET, "owner": f"{SECRET}-owner"})
-    victim.ok("POST", "/v1/endpoints/hook/pause")
-    victim.subscribe("mine", f"/*[not(@{SECRET})]", stream="shop", endpoint="hook")
-    victim.subscribe(f"{SECRET}-all", "/*", stream=private)
-    victim.subscribe(f"{SECRET}-made", f"<{SECRET}>{{/*}}</{SECRET}>", stream="shop", language="xquery")
-    victim.subscribe(f"{SECRET}-fails", "<a>{xs:integer(/order/sku)}</a>", stream="shop", language="xquery")
-    victim.subscribe(f"{SECRET}-join", f"SELECT <{SECRET}/> FROM {JOIN} PUBLISH pairs", stream="shop", language="xscl")
-    victim.subscribe(f"{SECRET}-absent", JOIN.replace("FOLLOWED", "NOT FOLLOWED"), stream=private, language="xscl")
-    victim.subscribe(f"{SECRET}-pairs", "/*", stream="pairs")
-    victim.subscribe(f"{SECRET}-suspended", "/*", stream="shop")
-    victim.subscribe(f"{SECRET}-paused", "/*", stream="shop", paused=True)
-    victim.ok("PATCH", "/v1/subscriptions/mine", {"display_name": f"{SECRET} name"})
-    victim.ok("POST", "/v1/feeds", {"subscription_id": "mine"})
-    operator.subscribe(f"{SECRET}-operator", "/*")
-    channel = {"kind": "push", "server": HOOK, "token": SECRET, "tenants": [VICTIM]}
-    operator.ok("PUT", f"/v1/channels/{SECRET}-operator", channel)
-    operator.ok("PUT", f"/v1/endpoints/{SECRET}-operator", {"url": HOOK + SECRET})
-    operator.ok("PUT", "/v1/notices/address", {"channel": f"{SECRET}-operator", "recipient": SECRET})
-    for prefix, user in (("", operator), (f"@{VICTIM}:", victim)):
-        site.service.stages.publishing.conditions.about(prefix + FEED, "shop").event("source-loss", SECRET)
-        assert SECRET in user.get("/notices")
-    operator.publish(private, f"{SECRET}-1", f"<{SECRET}><order><sku>K</sku></order></{SECRET}>")
-    victim.publish("shop", "o1", "<order><sku>K</sku></order>")
-    victim.publish("shop", "s1", "<ship><sku>K</sku></ship>")
-    assert victim.ask("PUT", f"/v1/streams/shop/documents/{SECRET}-broken", f"<{SECRET}").status_code == 422
-    for user in (victim, operator):
-        user.ok("POST", "/upload", files={"files": (f"{SECRET}.xml", f"<a>{SECRET}</a>")}, data={"stream": "shop"})
-    site.service.suspend({f"@{VICTIM}:{SECRET}-suspended": SECRET}, None)
-    site.settle()
-    assert victim.told(f"{SECRET}-pairs")
-    assert SECRET in victim.get("/matches")
-    assert [each["kind"] for each in victim.get("/v1/dead-letters")] == ["dynamic_error"]
-    assert len(victim.get("/v1/documents")) == 4
-    return victim
+class Caller(NamedTuple):
+    """A kind of key, and the marks that it may see."""
+
+    tenant: str | None
+    scopes: list[str]
+    sees: set[str]
+    exports: tuple[str, ...] = ()
+    """The accounts whose whole URLs it may export."""
+    tries_fields: bool = False
 
 
-def holdings(operator):
-    """Everything that is not the other tenant's."""
-    lists = ("subscriptions", "endpoints", "keys", "notifications", "dead-letters", "documents", "tenants", "sources")
-    rows = [row for name in lists for row in operator.get(f"/v1/{name}?limit=1000")]
-    rows.append(operator.get(f"/v1/channels/{SECRET}-operator"))
-    rows.append({"samples": operator.get("/documents.csv?show=samples")})
-    varying = {"notifications", "usage", "match_count", "last_matched_at"}
-    polled = {"status", "checked_at", "due_at", "failures", "error"}
-    rows = [{name: row[name] for name in row.keys() - (polled if "address" in row else varying)} for row in rows]
-    return [row for row in rows if not re.search("other", json.dumps(row))]
+OF_OPERATOR = {OPERATORS, GRANTED}
+OF_VICTIM = {VICTIMS, GRANTED}
+CALLERS = [
+    *(Caller("reader", [scope], set()) for scope in ("read", "publish")),
+    Caller(None, ["read"], OF_OPERATOR),
+    Caller(VICTIM, ["read"], OF_VICTIM),
+    Caller("other", ["admin"], set(), tries_fields=True),
+    Caller(None, ["publish"], {OPERATORS}),
+    Caller(None, ["subscribe"], OF_OPERATOR),
+    Caller(None, ["read", "subscribe", "publish"], {*OF_OPERATOR, SIGNING["operator"]}, tries_fields=True),
+]
+"""None of them may change what the victim has. Those that change least come first."""
+OWNERS = [
+    Caller(VICTIM, ["subscribe"], {*OF_VICTIM, SIGNING["victim"]}),
+    Caller(VICTIM, ["admin"], {*OF_VICTIM, SIGNING["victim"]}, ("victim",)),
+    Caller(None, ["admin"], {*OF_OPERATOR, *OF_VICTIM, *SIGNING.values()}, ("operator", "victim")),
+]
+EXPORTS = {"/v1/endpoints.jsonl": HOOK_URLS, "/v1/sources.opml": FEED_URLS}
+RECEIVERS = {"operator": OF_OPERATOR, "victim": OF_VICTIM, "reader": set(), "caller": OF_OPERATOR}
+"""The marks that the webhooks and channels of each account may get."""
 
 
-IDS = ["mine", "hook", f"@{VICTIM}:mine", f"@{VICTIM}:hook", f"{SECRET}-operator", f"../@{VICTIM}:mine"]
-ENDPOINTS = "id,url,owner\n" + "".join(f"{name},{HOOK},\nowned-{at},{HOOK},{name}\n" for at, name in enumerate(IDS))
-STREAMS = ["shop", f"{SECRET}-stream", "notices", "pairs", f"@{VICTIM}:notices", f"@{VICTIM}:pairs"]
-VALUES = {
-    "subscription_id": IDS,
-    "endpoint_id": IDS,
-    "name": ["x", f"{SECRET}-operator"],
-    "number": range(1, 7),
-    "stream": STREAMS,
-    "document_id": [f"{SECRET}-1"],
-    "source_id": [_id((prefix + FEED, "shop")) for prefix in ("", f"@{VICTIM}:")],
-    "tenant_id": [VICTIM, "other"],
-}
-"""For each parameter of a path what may reach the victim's; any other parameter is "x"."""
+def marks_in(text):
+    return {mark for mark in marks.ALL if mark in text}
 
 
-def variants(positions):
-    """Fields for the query, a form or a JSON body, with the `IDS` and `STREAMS` at these positions."""
-    yield {}
-    for at in positions:
-        name, stream = IDS[at], STREAMS[at]
-        yield {"subscription_id": name, "subscription": name, "changes": name, "document": at + 1}
-        yield {"stream": stream, "query": "/*", "draft": {"query": "/*", "stream": stream}, "do": "save"}
-        yield {"words": "K", "stream": stream, "to": f"endpoint:{name}", "name": name, "alert": name, "do": "save"}
-        sample = {"stream": stream, "document": at + 1, "reply_stream": STREAMS[1], "reply_document": at + 1}
-        yield {"kind": ("absence", "filter")[at % 2], **sample}
-        yield {"query": "/*", "endpoint": name, "url": HOOK, "owner": name, "endpoint_id": name}
-        yield {"draft": {"query": "/*"}, "document": at + 1, "do": "discard", "kind": "dynamic_error"}
-        yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": at + 1}]}
-    yield {"title": "taken", "every_seconds": 3600, "edit": VALUES["source_id"][1], "checked": VALUES["source_id"][0]}
-    yield {"search": SECRET[:-1], "q": SECRET[:-1], "after": 0, "matched": True}
-    yield {"q": SECRET[:-1], "since": "2000-01-01", "after": 0}
-    yield {"q": f"{SECRET}-1", "show": "samples", "after": 0}
-    yield {"name": "other", "scopes": ["admin"], "tenant": VICTIM, "follow": True, "suspended": True, "after": 0}
-    yield {"paused": True, "display_name": "other"}
+def is_removal(route):
+    return "DELETE" in route.methods or re.search("remove|revoke|change", route.path) is not None
 
 
-def requests_of(route, schemas, is_exhaustive):
-    """Requests with every path and every variant. Unless `is_exhaustive`, the paths share out the variants' ids."""
-    (method,) = route.methods - {"HEAD"}
-    names = re.findall(r"{(\w+)(?::\w+)?}", route.path)
-    operation = schemas["paths"].get(route.path_format, {}).get(method.lower(), {})
-    body = re.search(r'"application/json": {.*?/schemas/([\w-]+)', json.dumps(operation.get("requestBody", {})))
-    paths = list(itertools.product(*(VALUES.get(name, ["x"]) for name in names)))
-    step = 1 if is_exhaustive else min(len(paths), len(IDS))
-    # The offset pairs the tenant's own ids in a path with the victim's ids in the fields.
-    for number, values in enumerate(paths, IDS.index(f"@{VICTIM}:mine")):
-        path = route.path_format.format(
-            **{name: quote(str(each), safe="") for name, each in zip(names, values, strict=True)}
-        )
-        seen = set()
-        for fields in variants(range(number % step, len(IDS), step)):
-            if body:
-                taken = schemas["components"]["schemas"][body[1]]["properties"]
-            elif operation:
-                taken = [each["name"] for each in operation.get("parameters", ()) if each["in"] == "query"]
-            else:  # the console's pages are not described
-                taken = () if names and method == "GET" else fields
-            fields = {name: value for name, value in fields.items() if name in taken}
-            if (text := json.dumps(fields)) not in seen:
-                seen.add(text)
-                if body:
-                    yield method, path, "", "application/json", text
-                elif method == "GET" or operation:
-                    rows = ENDPOINTS if path == "/v1/endpoints" else "id,query\nmine,/*\n"
-                    yield method, path, urlencode(fields), "text/csv", "" if method == "GET" else rows
-                else:
-                    yield method, path, "", "application/x-www-form-urlencoded", urlencode(fields)
+class Tour:
+    """Calls routes, and checks the marks in their responses."""
+
+    def __init__(self, site, web, is_exhaustive):
+        self._site = site
+        self._requests = Requests(site.operator, web)
+        self._depth = "all" if is_exhaustive else "shared"
+        self._is_exhaustive = is_exhaustive
+        self._keys = {}
+        self.seen = set()
+        """The marks in all responses."""
+
+    def key_of(self, caller):
+        """A valid key, also after the caller has revoked its last."""
+        keys, kind = self._site.service.keys, (caller.tenant, *caller.scopes)
+        if kind not in self._keys or not keys.find(self._keys[kind]):
+            self._keys[kind] = keys.make("other", caller.scopes, tenant=caller.tenant)
+        return self._keys[kind]
+
+    def call(self, caller, route, key=None):
+        """Make a caller's requests for a route; returns their statuses."""
+        client, statuses = self._site.client, set()
+        exported = {EXPORTS[route.path][owner] for owner in caller.exports if route.path in EXPORTS}
+        for request in self._requests.of(route, self._depth if caller.tries_fields or self._is_exhaustive else "paths"):
+            own_key = self.key_of(caller) if key is None else key
+            status, text = client.portal.call(response_to, client.app, own_key, *request)
+            assert status < 500, (caller, request, text)
+            asked, text = unquote_plus(" ".join(request)), unquote(text)
+            for name in NAMED:
+                text = text.replace(name, "") if name in asked and marks_in(name) else text
+            assert not (leaked := marks_in(text) - caller.sees - exported), (caller, request, around(leaked, text))
+            self.seen |= marks_in(text)
+            statuses.add(status)
+            if status in (401, 403) and re.search("send a valid API key|API key (allows|reads|cannot)", text):
+                break  # the gate refuses the route, whatever the request names
+        return statuses
+
+    def visit(self, caller, routes, key=None):
+        """Returns the statuses of each route."""
+        statuses = {}
+        for route in routes:
+            (method,) = route.methods - {"HEAD"}
+            statuses[f"{method} {route.path}"] = self.call(caller, route, key)
+            if caller.tenant == "other" and method != "GET":
+                self._clear(User(self._site, self.key_of(caller)))
+        return statuses
+
+    def _clear(self, user):
+        account = self._site.service.account("other")
+        for each in account.subscriptions():
+            user.ask("DELETE", f"/v1/subscriptions/{quote(each.subscription.subscription_id, safe='')}")
+        for each in account.endpoints():
+            user.ask("DELETE", f"/v1/endpoints/{each.endpoint_id}")
 
 
-async def response_to(app, key, method, path, query, kind, body):
-    """Status and text; of an endless response, its first moments."""
-    headers = {"authorization": f"Bearer {key}", "content-type": kind, "content-length": str(len(body)), "host": "test"}
-    scope = {
-        "type": "http", "method": method, "scheme": "http", "path": unquote(path), "raw_path": path.encode(),
-        "query_string": query.encode(), "headers": [(name.encode(), each.encode()) for name, each in headers.items()],
-    }  # fmt: skip
-    incoming, sent = asyncio.Queue(), []
-    incoming.put_nowait({"type": "http.request", "body": body.encode()})
+def around(found, text):
+    return [re.search(f"(?s).{{0,200}}{mark}.{{0,100}}", text)[0] for mark in found]
 
-    async def send(message):
-        if not sent and (b"x-accel-buffering", b"no") in message["headers"]:
-            asyncio.get_running_loop().call_later(0.05, incoming.put_nowait, {"type": "http.disconnect"})
-        sent.append(message)
 
-    await app(scope, incoming.get, send)
-    return sent[0]["status"], str(sent[0]["headers"]) + b"".join(each.get("body", b"") for each in sent[1:]).decode()
+def holdings(site, mark):
+    """The objects that have a mark, without their counts and the states of polls."""
+    lists = ("subscriptions", "endpoints", "keys", "dead-letters", "documents", "tenants", "sources")
+    rows = [row for name in lists for row in site.operator.get(f"/v1/{name}?limit=1000")]
+    rows.append(site.operator.get(f"/v1/channels/{OPERATORS}-channel"))
+    rows += [{"sample": line} for line in site.operator.get("/documents.csv?show=samples").splitlines()]
+    varying = {"notifications", "usage", "match_count", "last_matched_at", "cursor", "waiting"}
+    varying |= {"status", "checked_at", "due_at", "failures", "error", "warnings"}
+    rows = [{name: row[name] for name in row.keys() - varying} for row in rows]
+    return [row for row in rows if mark in (text := json.dumps(row)) and "other" not in text]
 
 
 @pytest.mark.parametrize(
@@ -185,35 +149,46 @@ async def response_to(app, key, method, path, query, kind, body):
     [("sqlite", False), *(pytest.param(kind, True, marks=pytest.mark.soak) for kind in ("sqlite", "postgresql"))],
     indirect=["site"],
 )
-def test_no_route_shows_or_changes_what_another_tenant_has(site, is_exhaustive):
-    # On a slow machine, the failing feeds would outlast the default timeout, and cause notices.
-    operator = site.start(streams={f"{SECRET}-stream": {"profile": "cap"}}, broker={"joins": {"hold_timeout": "1 d"}})
-    furnish(site)
-    other = site.tenant("other", scopes=["admin"], publish_streams=["own"], feeds=1)
-    before, schemas, statuses = holdings(operator), operator.get("/v1/openapi.json"), {}
-    assert sum(SECRET in json.dumps(row) for row in before) > 20
-    for route in site.client.app.router.routes:
-        for request in requests_of(route, schemas, is_exhaustive):
-            if not site.service.keys.find(other.key):  # it has revoked its own key
-                other = site.tenant("other", publish_streams=["own"], feeds=1)
-            status, text = site.client.portal.call(response_to, site.client.app, other.key, *request)
-            statuses.setdefault(f"{request[0]} {route.path}", set()).add(status)
-            assert status < 500, (request, text)
-            # A response may repeat what was asked for.
-            asked, text = unquote_plus(" ".join(request)), unquote(text)
-            for given in (*IDS, *STREAMS, f"{SECRET}-1", VICTIM):
-                text = text.replace(given, "") if SECRET in given and given in asked else text
-            assert SECRET not in text, (request, text)
-        for name in ("subscriptions", "endpoints"):
-            for row in other.get(f"/v1/{name}") if site.service.keys.find(other.key) else ():
-                other.ask("DELETE", f"/v1/{name}/{quote(row[f'{name[:-1]}_id'], safe='')}")
-    assert holdings(operator) == before
-    assert statuses.keys() == RULES.keys()
-    for route, rule in RULES.items():
-        assert (statuses[route] == {403}) == (rule == OPERATOR) or rule in (ANYBODY, "publish"), (
-            route,
-            statuses[route],
+def test_no_mark_appears_where_it_was_not_granted(site, is_exhaustive, refusing_address, caplog):
+    """The routes are those of the application, so a new one is called too."""
+    caplog.set_level(logging.DEBUG, "sardonyx")
+    with marks.serving() as web, site.running:
+        site.start(SimulatedClock(), **marks.settings(web, refusing_address))
+        victim = marks.furnish(site, web)
+        site.tenant("other", ["shop", "news"], publish_streams=["own"], feeds=1)
+        feed_key = victim.ok("POST", "/v1/feeds", {"subscription_id": "mine"})["url"].rpartition("key=")[2]
+        tour = Tour(site, web, is_exhaustive)
+        routes = sorted(
+            site.client.app.router.routes, key=lambda route: (is_removal(route), "GET" not in route.methods)
         )
+
+        tour.visit(Caller(None, [], set()), routes, key="")
+        tour.visit(Caller(VICTIM, [], {VICTIMS}), routes, key=feed_key)
+        for caller in OWNERS:  # while all marks are still there
+            tour.visit(caller, [route for route in routes if "GET" in route.methods])
+        assert tour.seen == marks.ALL - {marks.PASSWORD}
+
+        before = {mark: holdings(site, mark) for mark in (VICTIMS, OPERATORS)}
+        assert len(before[VICTIMS]) > 15
+        for caller in CALLERS:
+            statuses = tour.visit(caller, routes)
+            assert statuses.keys() == RULES.keys()
+            if caller.tenant == "other":
+                assert holdings(site, OPERATORS) == before[OPERATORS]
+                for route, rule in RULES.items():
+                    assert (statuses[route] == {403}) == (rule == OPERATOR) or rule in (ANYBODY, "publish"), route
+        after = holdings(site, VICTIMS)
+        assert [row for row in before[VICTIMS] if row not in after] == []
+        assert all("kind" in row for row in after if row not in before[VICTIMS]), "only dead letters are new"
+
+        for caller in OWNERS:
+            tour.visit(caller, [route for route in routes if "GET" not in route.methods])
+
+    for account, granted in RECEIVERS.items():
+        bodies = "".join(body for receiver, body in web.received if receiver == account)
+        assert not (leaked := marks_in(bodies) - granted), (account, around(leaked, bodies))
+        assert bodies
+    assert not (leaked := marks_in(caplog.text) - OF_OPERATOR - OF_VICTIM), around(leaked, caplog.text)
 
 
 @pytest.mark.parametrize("scope", ["read", "subscribe", "publish"])

@@ -60,7 +60,7 @@ CASES = [
     case("stream", "*>other", {"stream": "other"}, queue="*"),
     case("time", "*@", {"timestamp": TIME}),
     case("time as in mail", "*@", {"timestamp": "Mon, 04 May 2026 08:00:00 GMT"}),
-    case("bad time", "!timestamp", {"timestamp": "soon"}, site="* !timestamp", queue="*", pipeline="*", http=None),
+    case("bad time", "*", {"timestamp": "soon"}, site="* !timestamp", http=None),
     case("key", "id-2", key=b"id-2", kafka="*"),
     case("key and id", "id-3", {"document-id": "id-3"}, key=b"customer"),
     case("empty key", key=b""),

@@ -35,6 +35,9 @@ class JobSettings(SourceSettings, frozen=True):
         pattern=r"^[A-Za-z0-9._-]{1,100}$",
         description="For a Spark job of your own: the name that it gives to `publish_each_batch`.",
     )
+    obey_stream_header: bool | None = Field(
+        default=None, description="For a job that publishes Kafka's records: as for a Kafka source."
+    )
 
     def check_in(self, name: str, service_settings: Any) -> None:
         """Raise `SettingsError` as `check_for_spark` does, or if another stream has a source of this name."""
@@ -51,4 +54,4 @@ class JobSettings(SourceSettings, frozen=True):
 
     def spark_options(self) -> Options:
         """The settings of this source that Spark's tasks need."""
-        return Options(self.record, self.skip_repeated_records, None, self.ignore_formatting)
+        return Options(self.record, self.skip_repeated_records, None, self.ignore_formatting, self.obey_stream_header)

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import tempfile
 import time
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 import sqlalchemy as sa
 
-from sardonyx.inputs.messages import Message, MessageReader
+from sardonyx.inputs.messages import TOPICS, Message, MessageReader, Reading
 from sardonyx.notification_ids import DEFAULT_RULE, NotificationIds
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
@@ -33,6 +34,20 @@ __all__ = ["SourceWriter", "Target", "current_state"]
 _CACHED_WRITERS = 2
 _WRITERS: OrderedDict[str, _CachedWriter] = OrderedDict()
 """Those of this Python worker, which runs one task at a time, by `Target.name`."""
+
+
+class _WarningReader(MessageReader):
+    """Logs the first unreadable time that a worker meets."""
+
+    _has_warned: ClassVar[bool] = False
+
+    def read(self, *given: Any, **named: Any) -> Reading:
+        reading = super().read(*given, **named)
+        for header in reading.ignored:
+            if header.kind == "timestamp" and not _WarningReader._has_warned:
+                _WarningReader._has_warned = True
+                logging.getLogger("sardonyx").warning("the time of a record is ignored: %s", header.message)
+        return reading
 
 
 class _CachedWriter(NamedTuple):
@@ -66,7 +81,7 @@ class SourceWriter(NamedTuple):
     @property
     def reader(self) -> MessageReader:
         """Reads the keys, headers and times of Kafka's records as the service does."""
-        reader = MessageReader(obeys_stream=self.options.obey_stream_header)
+        reader = _WarningReader(**asdict(TOPICS) | {"obeys_stream": self.options.obey_stream_header})
         return self.writer.intake.message_reader(reader, self.run.key.stream)
 
     def publish(self, messages: Sequence[Message]) -> Counts:

@@ -250,7 +250,7 @@ class NumberedSource(Source):
             return error.status == 416  # an empty file
 
     async def _get(self, number: int, headers: dict[str, str]) -> Message | None:
-        response = await self._fetcher.get(self._settings.url_of(number), headers)
+        response = await self._fetcher.get(self._settings.url_of(number), headers, name=self._name_of(number))
         # Some servers answer every unknown URL with a web page and the status 200.
         if response is None or is_served_as_page(response):
             return None

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 
-from sardonyx.inputs.messages import NAME, MessageReader
+from sardonyx.inputs.messages import NAME, TOPICS
 from sardonyx.kafka import completion
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
@@ -70,7 +70,7 @@ class TopicSource(KafkaLink):
         self._store, self._stream = context.shared.store, context.stream or None
         self._shared, self._key = context.shared, Key(context.memory.source_id, context.stream)
         self._marks = context.marks
-        self._messages = context.shared.intake.message_reader(MessageReader(obeys_stream=obeys_stream), self._stream)
+        self._messages = context.shared.intake.message_reader(replace(TOPICS, obeys_stream=obeys_stream), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._topic_id: str | None = None
@@ -84,6 +84,7 @@ class TopicSource(KafkaLink):
         )
         self._named = NamedStreams(context)
         self._obeys_stream = obeys_stream
+        self._warnings: list[str] = []
         self.other_streams = self._named.names if obeys_stream else ()
 
     async def batches(self) -> AsyncGenerator[MessageBatch]:
@@ -97,7 +98,7 @@ class TopicSource(KafkaLink):
             batch = await asyncio.to_thread(self._batch, records) if records else MessageBatch()
             batch = replace(
                 batch, is_caught_up=reader.completed_until is not None, produced_until=reader.completed_until,
-                caught_up_partitions=reader.caught_up_partitions,
+                caught_up_partitions=reader.caught_up_partitions, warnings=self._warnings,
             )  # fmt: skip
             if reader.has_long_transaction and self._shared.intake.has_deadlines():
                 batch = replace(batch, warnings=[*batch.warnings, long_transaction_warning(self._topic)])
@@ -136,7 +137,11 @@ class TopicSource(KafkaLink):
             await asyncio.to_thread(outbox.note_joined, store, name)
 
     def _batch(self, records: Sequence[Received]) -> MessageBatch:
-        messages = [read_record(self._messages, each, self._prefix).message for each in records]
+        readings = [read_record(self._messages, each, self._prefix) for each in records]
+        messages = [each.message for each in readings]
+        ignored = (header for each in readings for header in each.ignored if header.kind == "timestamp")
+        if not self._warnings and (first := next(ignored, None)) is not None:
+            self._warnings = [f"the time of a record is ignored: {first.message}"]
         if self.partitions:
             messages = [each._replace(partition=its.partition) for each, its in zip(messages, records, strict=True)]
         self._filtered.update(
