@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -20,7 +21,7 @@ from tests.service.conftest import client_of, make
 from tests.service.ids.pushing import push
 from tests.service.records import CHANGED, KINDS, ONE, TWO, deliver, forget_summaries, snapshot
 from tests.support.containers import zipped
-from tests.support.feeds import Poller, item, rss, serving
+from tests.support.feeds import Poller, folder_poller, item, rss, serving, stored
 
 FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "backlogs"
 
@@ -91,6 +92,30 @@ def test_equal_records_that_were_stored_once_are_not_published_again(tmp_path, k
 
     options = {"record": "situation", "skip_repeated_records": True, "is_renamed": True}
     assert deliver(tmp_path, kind, payloads(), **options) == ([[ONE, TWO], [CHANGED], [TWO]], [])
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"record": "situation"}, {"record": "situation", "skip_repeated_records": True}]
+)
+def test_the_first_change_in_a_folder_after_the_upgrade_may_be_a_change_back(tmp_path, options):
+    """A stream without events stores the ids of that release."""
+    (folder := tmp_path / "in").mkdir()
+
+    async def read(versions, events):
+        service = make(tmp_path, streams={"s": {"events": events}})
+        poller = folder_poller(service, "s", folder, **options)
+        for minute, state in versions:
+            file = folder / f"{minute if len(options) > 1 else 0}.xml"
+            file.write_bytes(snapshot(minute, state, TWO) if options else zipped({"a.xml": state, "b.xml": TWO}))
+            os.utime(file, (minute, minute))
+            await poller.look()
+        found = [service.document(each.number).payload for each in stored(service)]
+        await service.close()
+        return found
+
+    assert asyncio.run(read([(0, ONE), (1, CHANGED)], events=False)) == [ONE, TWO, CHANGED]
+    forget_summaries(tmp_path)
+    assert asyncio.run(read([(1, CHANGED), (2, ONE)], events=True)) == [ONE, TWO, CHANGED, ONE]
 
 
 @pytest.mark.parametrize("form", ["[%s]", "%s"])

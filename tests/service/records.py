@@ -40,7 +40,7 @@ class QueueSettings(SourceSettings, frozen=True):
         return Queue()
 
 
-def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None, after=None, **options):
+def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None, after=None, profile=None, **options):
     """After each payload, the documents that have notified; and in the end the dead letters.
 
     `after` is awaited with the service after each payload.
@@ -48,6 +48,7 @@ def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None,
     (folder := tmp_path / "in").mkdir()
 
     clock, streams = (None, {}) if after is None else (SimulatedClock(), {"s": {"keep_days": 30}})
+    streams = streams if profile is None else {"s": {"profile": profile}}
 
     async def run():
         service, notified, last = make(tmp_path, clock, broker=broker or {}, streams=streams), [], 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -21,6 +22,7 @@ StatedId = tuple[str | None, str]
 """A sender and the id that it gave."""
 
 _IDS = 500
+_FINGERPRINT_DIGITS = 16
 NAMESAKES = 100
 """Documents that are read for one stated id, newest first: some senders reuse an id for ever."""
 
@@ -31,6 +33,14 @@ _IN_STREAM = sa.select(_document.number, _document.document_id, _document.payloa
 )
 _BY_IDS = _IN_STREAM.where(_document.document_id.in_(sa.bindparam("ids", expanding=True)))
 _BY_NUMBERS = _IN_STREAM.where(_document.number.in_(sa.bindparam("numbers", expanding=True)))
+_LATEST_VERSION = (
+    _IN_STREAM.where(
+        _document.document_id.between(sa.bindparam("name"), sa.bindparam("end")),
+        (_document.document_id == sa.bindparam("name")) | _document.document_id.like(sa.bindparam("form"), "/"),
+    )
+    .order_by((_document.number + 0).desc())  # without the sum, the database would scan the stream from its end
+    .limit(1)
+)
 _BY_ALIAS = (
     _IN_STREAM.with_only_columns(_document.number)
     .join(tables.document_alias)
@@ -100,6 +110,11 @@ class Lookup(Statements):
             for start in range(0, len(names), _IDS)
             for each in self._read(_BY_IDS, stream, ids=names[start : start + _IDS])
         }
+
+    def latest_version(self, stream: str | None, name: str) -> Found | None:
+        """The newest document of a stream that has an id, or that id with `#` and a fingerprint."""
+        form = re.sub("[/%_]", r"/\g<0>", name) + "#" + "_" * _FINGERPRINT_DIGITS
+        return next(self._read(_LATEST_VERSION, stream, name=name, end=f"{name}#g", form=form), None)
 
     def by_stated_id(
         self, stream: str | None, sender: str | None, name: str, before: int, read: dict[int, Found] | None = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterable, Mapping
+from itertools import batched
 from typing import NamedTuple
 
 import sqlalchemy as sa
@@ -15,7 +16,7 @@ from sardonyx.store.db.database import Database
 from sardonyx.store.once import digest_of
 from sardonyx.store.withholding import SourceKey
 
-__all__ = ["Seen", "copy", "find", "forget", "forget_source", "keep_latest", "latest", "note"]
+__all__ = ["Seen", "copy", "find", "forget", "forget_source", "items", "keep_latest", "latest", "note", "renew"]
 
 _seen = tables.seen.c
 _FIND = {
@@ -43,6 +44,21 @@ def find(database: Database, source: SourceKey, part: str, digests: Iterable[int
     with database.reading() as connection:
         rows = engines.execute(connection, _FIND[connection.dialect.name], asked, *_key(source, part).values())
         return {row[0]: Seen(*row[1:]) for row in rows.fetchall()}
+
+
+def items(database: Database, source: SourceKey, part: str) -> dict[int, Seen]:
+    """All items of a small part, by digest."""
+    asked = sa.select(_seen.digest, _seen.content, _seen.published_s, _seen.seen_s).filter_by(**_key(source, part))
+    with database.reading() as connection:
+        return {row[0]: Seen(*row[1:]) for row in connection.execute(asked)}
+
+
+def renew(database: Database, source: SourceKey, part: str, holders: Iterable[int], seen_s: int) -> None:
+    """Note that the items of a part were seen, if they have one of some `holders` in place of `published_s`."""
+    update = sa.update(tables.seen).filter_by(**_key(source, part)).values(seen_s=seen_s)
+    with database.writing() as connection:
+        for some in batched(holders, 10_000, strict=False):
+            connection.execute(update.where(_seen.published_s.in_(some)))
 
 
 def note(database: Database, source: SourceKey, parts: Mapping[str, Mapping[int, Seen]]) -> None:

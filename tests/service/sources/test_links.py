@@ -17,6 +17,7 @@ from sardonyx.service.sources import links
 from sardonyx.system.backoff import Backoff
 from tests.service.conftest import make, soon
 from tests.service.records import KINDS, ONE, THREE, TWO, QueueSettings, announcement, deliver, shown, snapshot
+from tests.support.databases import sql
 from tests.support.feeds import Poller, serving, stored
 
 
@@ -100,8 +101,8 @@ def test_of_a_polled_list_only_the_new_messages_are_published(tmp_path):
     assert deliver(tmp_path, "feed", payloads, extract="/xml") == ([[ONE, TWO], [THREE]], ["source"])
 
 
-@pytest.mark.parametrize(("form", "expected"), [(b"%s", [ONE, TWO, ONE]), (b"[%s]", [ONE, TWO])])
-def test_a_polled_link_that_is_signed_anew_does_not_repeat_its_file(tmp_path, form, expected):
+@pytest.mark.parametrize("form", [b"%s", b"[%s]"])
+def test_a_polled_link_that_is_signed_anew_does_not_repeat_its_file(tmp_path, form):
     async def test():
         async with following(tmp_path) as it:
             url = it.site.url
@@ -110,7 +111,54 @@ def test_a_polled_link_that_is_signed_anew_does_not_repeat_its_file(tmp_path, fo
                 it.file(f"signed{minute}", content)
                 it.site.put("/latest", form % holding(f"{url}/data/signed{minute}".encode()))
                 await poller.look()
-            assert (it.documents(), it.letters()) == (expected, [])
+            assert (it.documents(), it.letters()) == ([ONE, TWO, ONE], [])
+
+    asyncio.run(test())
+
+
+LISTS = {
+    "a record changes back": ["a12 m3", "b2 m3", "c12 m3", "a12 m3"],
+    "a link returns": ["a12 m3", "b2 m3", "a12 m3", "a12 m3"],
+    "a link leaves and returns": ["a1 m23", "m23", "a1 m23", "a1 m23"],
+    "a record moves to another file": ["a12 m3", "a12 n", "b21 m3", "b21 c3"],
+}
+
+
+@pytest.mark.parametrize("case", LISTS)
+def test_the_records_behind_the_links_of_a_polled_list_are_one_snapshot(tmp_path, case):
+    """The digits in the name of a file are its records. The source starts anew for each poll."""
+    records = dict(zip("123", (ONE, TWO, THREE), strict=True))
+
+    async def test():
+        async with following(tmp_path) as it:
+            url = it.site.url
+            settings = FeedSettings(feed=f"{url}/latest", extract="/xml", link_prefixes=[url], record="situation")
+            for names in map(str.split, LISTS[case]):
+                for name in names:
+                    it.file(name, snapshot(0, *map(records.get, name[1:])))
+                it.site.put("/latest", json.dumps([{"xml": f"{url}/data/{name}"} for name in names]).encode())
+                await Poller(it.service, "s", settings).look()
+            assert it.documents() == [ONE, TWO, THREE, THREE if "moves" in case else ONE]
+            assert it.requests("m23") <= 1
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("record", [None, "situation"])
+def test_the_files_of_a_polled_list_do_not_notify_again_after_an_upgrade(tmp_path, record):
+    async def test():
+        async with following(tmp_path) as it:
+            url = it.site.url
+            settings = FeedSettings(feed=f"{url}/latest", extract="/xml", link_prefixes=[url], record=record)
+            files = {"a": ONE, "b": TWO, "c": THREE}
+            for poll, names in enumerate((["a1"], ["a1", "b1"], ["a2", "b2", "c2"])):
+                for name in names:
+                    it.file(name, files[name[0]])
+                it.site.put("/latest", json.dumps([{"xml": f"{url}/data/{name}"} for name in names]).encode())
+                await Poller(it.service, "s", settings).look()
+                if not poll:
+                    sql(tmp_path / "data" / "sardonyx.db", "DELETE FROM sardonyx_seen")
+            assert it.documents() == [ONE, TWO, THREE]
 
     asyncio.run(test())
 

@@ -8,11 +8,13 @@ import re
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import timedelta
+from itertools import product
 
 import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.kafka.records import Received
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
@@ -26,7 +28,8 @@ from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, forg
 from tests.support import manual
 from tests.support.containers import zipped
 from tests.support.databases import sql
-from tests.support.feeds import Poller, reported, serving, stored
+from tests.support.feeds import Poller, reported, rss, serving, stored
+from tests.support.formats import edxl
 from tests.support.shared_data import DATA, needs_data
 
 
@@ -59,6 +62,45 @@ def test_a_record_that_changes_back_or_returns_notifies_and_equal_records_count(
 def test_an_error_page_or_a_stray_file_is_no_empty_snapshot(tmp_path, way):
     payloads = [snapshot(0, ONE, TWO), b"<html><body>Maintenance</body></html>", snapshot(1, ONE, TWO)]
     assert deliver(tmp_path, way.split()[0], payloads, record="situation", **SNAPSHOTS[way])[0] == [[ONE, TWO], [], []]
+
+
+OPEN, CLOSED, OTHER = (
+    b'<alert xmlns="urn:oasis:names:tc:emergency:cap:1.2"><identifier>%s</identifier><note>%s</note></alert>' % each
+    for each in ((b"a_%", b"open"), (b"a_%", b"closed"), (b"b", b"open"))
+)
+PACKINGS = {
+    "records": lambda alerts: snapshot(0, *alerts),
+    "members": lambda alerts: zipped({f"{at}.xml": each for at, each in enumerate(alerts)}),
+    "envelope": lambda alerts: edxl(*map(bytes.decode, alerts)),
+}
+
+
+@pytest.mark.parametrize(
+    ("way", "packing"),
+    [*((way, "records") for way in SNAPSHOTS), *product(["feed", "folder"], ["members", "envelope"])],
+)
+def test_a_document_with_a_stated_id_is_compared_with_its_latest_version(tmp_path, way, packing):
+    versions = [(OPEN,), (CLOSED,), (OPEN,), (CLOSED,), (), (CLOSED,), (OPEN,)]
+    payloads = [as_bytes(PACKINGS[packing]((OTHER, *each))) for each in versions]
+    options = {"record": "alert", **SNAPSHOTS[way]} if packing == "records" else {}
+    notified, letters = deliver(tmp_path, way.split()[0], payloads, profile="cap", **options)
+    states = [[re.search(rb"<note>(\w+)", each)[1].decode() for each in own] for own in notified]
+    assert (states, letters) == ([["open"] * 2, ["closed"], ["open"], ["closed"], [], [], ["open"]], [])
+
+
+@pytest.mark.parametrize("titles", ["ababc", "abcde"])
+def test_the_alert_of_an_edited_entry_is_compared_with_its_latest_version(tmp_path, titles):
+    async def run():
+        service = make(tmp_path, streams={"s": {"profile": "cap"}})
+        async with serving() as site, aclosing(service.stages.supervisor.shared):
+            for title, alert in zip(titles, (OPEN, CLOSED, OPEN, CLOSED, CLOSED), strict=True):
+                site.put("/alert", alert)
+                site.put("/", rss(f"<item><guid>1</guid><title>{title}</title><link>{site.url}/alert</link></item>"))
+                await Poller(service, "s", FeedSettings(feed=site.url)).look()
+        assert [service.document(each.number).payload for each in stored(service)] == [OPEN, CLOSED] * 2
+        await service.close()
+
+    asyncio.run(run())
 
 
 def test_the_records_of_all_messages_of_a_polled_list_are_one_snapshot(tmp_path):
@@ -340,6 +382,26 @@ def test_a_folder_or_a_topic_keeps_its_names_when_the_sources_change(tmp_path, l
     assert before["a"] == ("t-0-7", "1.xml")
     assert before | after == after | before
     assert len({each for pair in after.values() for each in pair}) == 2 * len(later)
+
+
+@pytest.mark.parametrize(
+    ("later", "count"), [("cb", 2), ("ac", 2), ("cd", 2), ("bc", 2), ("abc", 3), ("cb abc", 2), ("cb abcd", 3)]
+)
+def test_a_folder_that_replaces_another_may_have_moved_and_publishes_nothing_twice(tmp_path, later, count):
+    async def read(order):
+        service = make(tmp_path, streams={"s": {"sources": [{"folder": tmp_path / it} for it in order]}})
+        for runner in service.stages.supervisor.runners:
+            await runner.open()
+            await runner.read()
+        found = len(stored(service))
+        await service.close()
+        return found
+
+    for name in "abcd":
+        (file := tmp_path / name / "1.xml").parent.mkdir()
+        file.write_bytes(ONE)
+        os.utime(file, (1, 1))
+    assert [asyncio.run(read(order)) for order in ("ab", *later.split())][-1] == count
 
 
 @pytest.mark.parametrize("way", SNAPSHOTS)

@@ -20,12 +20,12 @@ from sardonyx.publishing.identity import (
     fingerprint,
     has_content_of,
 )
-from sardonyx.publishing.intake.policy import Policy
+from sardonyx.publishing.intake.policy import FILES, Policy
 from sardonyx.publishing.references import UNSTORED, References
 from sardonyx.store.lookup import Found
 from sardonyx.store.revisions import revised_id
 
-__all__ = ["Identified", "new_documents", "not_published_whole", "with_final_ids"]
+__all__ = ["Identified", "changed_back", "new_documents", "not_published_whole", "with_final_ids", "with_returning_ids"]
 
 
 class Identified(NamedTuple):
@@ -72,6 +72,30 @@ def with_final_ids(
         if holder is None:
             found[stream, candidate] = final
         yield Identified(final, is_new=holder is None, is_revision=candidate != name)
+
+
+def changed_back(documents: Sequence[Document], references: References) -> list[int]:
+    """The `Message.since` of each document: the number of the latest version of its id, if it equals an earlier one.
+
+    It is 0 for a new document, and if the latest version is among the documents.
+    """
+    brought = {(each.stream, content_of(each)) for each in documents}
+    numbers = []
+    for final, is_new, is_revision in with_final_ids([(each, 0) for each in documents], FILES, references):
+        name = (final.document_id if is_revision else revised_id(final.document_id, "")).rpartition("#")[0]
+        latest = None if is_new else references.lookup.latest_version(final.stream, name)
+        if latest is None or has_content_of(latest.document, final):
+            numbers.append(0)
+        else:
+            numbers.append(0 if (final.stream, content_of(latest.document)) in brought else latest.number)
+    return numbers
+
+
+def with_returning_ids(documents: Sequence[Document], references: References) -> list[Document]:
+    """The documents, with a new id for each that has `changed_back`."""
+    brought = list(zip(documents, changed_back(documents, references), strict=True))
+    named = with_final_ids([each for each in brought if each[1]], FILES, references)
+    return [next(named).document if since else document for document, since in brought]
 
 
 def _known(references: References, stream: str | None, ids: Collection[str]) -> dict[str, Found]:

@@ -22,12 +22,14 @@ from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
 from sardonyx.settings import Limits
 from sardonyx.store import Store, seen
+from sardonyx.store.once import digest_of
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.seen import Seen
 from sardonyx.store.withholding import SourceKey
 
 __all__ = [
     "DeliveredRecords",
+    "ListedRecords",
     "RecordSource",
     "SeenRecords",
     "SnapshotMembers",
@@ -119,7 +121,7 @@ class SeenRecords(ABC):
             records = {
                 at: self._identified(each)
                 for at, each in enumerate(chunk)
-                if isinstance(each, Message) and each.payload and each.idempotency_key == self._record_key
+                if isinstance(each, Message) and each.payload and self._is_compared(each)
             }
             found = self._find([digest for _, digest in records.values()])
             now = self._now()
@@ -129,6 +131,9 @@ class SeenRecords(ABC):
                     yield record, self._is_new(digest, record, found.get(digest), now)
                 else:
                     yield each, True
+
+    def _is_compared(self, message: Message, /) -> bool:
+        return message.idempotency_key == self._record_key
 
     def _find(self, digests: Collection[int]) -> dict[int, Seen]:
         return seen.find(self._store, self._source, self._part, digests)
@@ -251,14 +256,6 @@ class SnapshotRecords(SeenRecords):
             self._ended[self._part] = self._summary.seen_s
             self._unsaved[self._part][_ROOT] = Seen(root, 0, self._summary.seen_s)
 
-    def save_empty_list(self) -> None:
-        """The source has listed no message. Its records have left, if its last list was a complete snapshot."""
-        stored = seen.find(self._store, self._source, "", [_SUMMARY]).get(_SUMMARY)
-        if stored is not None and stored.published_s == stored.seen_s:
-            self.begin("")
-            self._ended[""] = self._summary.seen_s
-            self.save()
-
     def note_faults(self, messages: Sequence[Message | Document]) -> None:
         """Take messages of the snapshot that may never be `compared`."""
         self._has_fault |= any(isinstance(each, Message) and each.fault is not None for each in messages)
@@ -310,6 +307,11 @@ class SnapshotRecords(SeenRecords):
             seen.forget(self._store, self._source, [part for part in ended if ended[part] == stamp], stamp)
         return count
 
+    def save_baseline(self) -> None:
+        """As `save`, for a snapshot that was published earlier."""
+        self._reformatted = 0
+        self.save()
+
     def discard(self) -> None:
         """Also forget how often the unsaved records have come."""
         super().discard()
@@ -331,6 +333,54 @@ class SnapshotMembers(SnapshotRecords):
         key = f"{self._record_key}/{record.name} {previous_stamp}"
         digest = _digest(member.encode(errors="replace") + b"\0" + as_bytes(record.payload))
         return record._replace(idempotency_key=key, since=since), digest
+
+
+class ListedRecords(SnapshotRecords):
+    """For a polled list of JSON messages. The records of all its messages are one snapshot, or else their files are.
+
+    A known link is not followed again. So each record has a hash of its `Message.listed_as` as its `published_s`, and
+    stays in the snapshot while that message does.
+    """
+
+    unchanged: Collection[str] = ()
+    """The messages of the current list that are not read again."""
+
+    def save_without_messages(self) -> None:
+        """The list has only `unchanged` messages. Other records have left, if the last list was a complete snapshot."""
+        stored = seen.find(self._store, self._source, "", [_SUMMARY]).get(_SUMMARY)
+        if stored is not None and stored.published_s == stored.seen_s:
+            self.begin("")
+            self._ended[""] = self._summary.seen_s
+            self.save()
+
+    def _is_compared(self, message: Message, /) -> bool:
+        return super()._is_compared(message) or (message.listed_as is not None and message.fault is None)
+
+    def _identified(self, record: Message) -> tuple[Message, int]:
+        if record.idempotency_key == self._record_key:
+            return super()._identified(record)
+        self._has_records = True
+        self._unsaved[""][_SUMMARY] = self._summary
+        since, previous_stamp, _ = self._summary
+        if record.idempotency_key and previous_stamp:
+            record = record._replace(idempotency_key=f"{record.idempotency_key} {previous_stamp}", since=since)
+        return record, digest_without_formatting(record.payload or b"")
+
+    def _is_new(self, digest: int, record: Message, stored: Seen | None, now: int) -> bool:
+        """A file without an `idempotency_key` is an event, which is only remembered."""
+        reformatted = self._reformatted
+        is_new = super()._is_new(digest, record, stored, now)
+        if record.listed_as is not None and (row := self._unsaved[""].get(digest)) is not None:
+            self._unsaved[""][digest] = row._replace(published_s=digest_of(record.listed_as))
+        if not (record.idempotency_key or "").startswith(self._record_key):
+            self._reformatted = reformatted
+        return is_new or record.idempotency_key is None
+
+    def save(self) -> int:
+        """The records of the `unchanged` messages stay."""
+        if self.unchanged and (stamp := self._ended.get("")) is not None:
+            seen.renew(self._store, self._source, "", map(digest_of, self.unchanged), stamp)
+        return super().save()
 
 
 def _chunk[Given: Message | Document](messages: Iterator[Given]) -> Iterator[Given]:

@@ -9,7 +9,7 @@ import os
 import re
 import time
 from collections.abc import AsyncGenerator, Collection, Generator, Iterable, Iterator, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
@@ -21,19 +21,22 @@ from pydantic import AfterValidator, Field
 
 from sardonyx.broker import QuietBroker
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.extraction import ends_as_json, with_json
 from sardonyx.inputs.messages import Message
 from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
-from sardonyx.publishing.identity import fingerprint
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.publishing.intake.seen_records import SnapshotMembers, SnapshotRecords, root_digest
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
-from sardonyx.service.sources.name_prefixes import needs_prefix
+from sardonyx.service.sources.name_prefixes import prefix_of
 from sardonyx.service.sources.record_notices import record_source, report_skipped
+from sardonyx.store import seen
+from sardonyx.store.once import digest_of
+from sardonyx.store.seen import Seen
 from sardonyx.system.backoff import Backoff
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
@@ -53,6 +56,9 @@ _MOVED = "- -"
 _logger = logging.getLogger("sardonyx")
 _UNREAD = "/"
 """Begins the key of the mark of a file or folder that the first poll could not read. No file's name does."""
+_BASELINE_STEP = 1000
+_BASELINES = "upgrade:baselines"
+"""Has a row for each folder in which the records and members of all published files are remembered."""
 
 
 class FolderSettings(SourceSettings, frozen=True):
@@ -153,6 +159,9 @@ class FolderSource(Source):
         self._compares_members = has_events and settings.record is None and not self._has_messages
         if self._compares_members:
             self._seen = SnapshotMembers(own, key, has_events=True)
+        self._store = context.shared.store
+        self._without_baseline: list[str] | None = None if has_events and self._seen is not None else []
+        """The published files that `_read_baselines` has still to read, the latest last; None until that is known."""
         self._prefix = ""
         self._load_prefix = partial(_prefix, settings, context) if has_events else None
         """None once `_prefix` is known."""
@@ -178,6 +187,8 @@ class FolderSource(Source):
         new = [file for file in found.values() if not file.has(known.get(file.name, ""))]
         # Looking at a very large folder takes a while, and must not keep a processor busy.
         self.delay_seconds = 10 * (time.monotonic() - started)
+        if error is None:
+            await self._read_baselines(found)
         since = self._memory.backlog_since
         moves = self._moves(new, found)
         # During a first poll, the marks may belong to a folder that this one replaces.
@@ -228,6 +239,56 @@ class FolderSource(Source):
             yield MessageBatch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
             if self._compares_files:  # after a restart, an older file must not be compared with this one
                 await asyncio.to_thread(self._memory.save_items)
+
+    async def _read_baselines(self, found: Mapping[str, _File]) -> None:
+        """Remember the parts of some files that a release up to 0.7.0 has published, before these files change.
+
+        A migration cannot do that: only the files tell which of their stored versions is the current version.
+        """
+        if self._without_baseline == []:
+            return
+        key, digest = (_BASELINES, self._memory.stream), digest_of(self._memory.source_id)
+        if self._without_baseline is None:
+            is_done = await asyncio.to_thread(seen.find, self._store, key, "", [digest])
+            self._without_baseline = [] if is_done else self._published_files(found)
+        size = 0
+        while self._without_baseline and size < _BYTES:
+            if (file := found.get(self._without_baseline[-1])) is not None:
+                steps = self._baseline(file)
+                while (read := await asyncio.to_thread(next, steps, None)) is not None:
+                    size += read
+            self._without_baseline.pop()
+        if not self._without_baseline:
+            await asyncio.to_thread(seen.note, self._store, key, {"": {digest: Seen(0, 0, 0)}})
+
+    def _published_files(self, found: Collection[str]) -> list[str]:
+        """The names of the files that a later file or version is compared with, in the order of their publication."""
+        places = {name: place for place, name in enumerate(found)}
+        numbers = {name: int(mark.split()[3]) for name, mark in self._memory.items.items() if mark.count(" ") == 3}
+        names = sorted(numbers, key=lambda name: (numbers[name], places.get(name, len(places))))
+        return names if self._compares_by_file else names[-1:]
+
+    def _baseline(self, file: _File) -> Iterator[int]:
+        """Take an unchanged file as the previous snapshot, unless that is known. Yields the bytes read, in steps."""
+        assert self._seen is not None
+        self._seen.discard()
+        with suppress(OSError), open(file.path, "rb") as opened:
+            yield size_of(None)
+            if self._compares_members and container_format(opened.read(HEAD_BYTES)) is None:
+                return
+            self._seen.begin(file.name if self._compares_by_file else "")
+            if self._seen.has_previous or not file.has(self._memory.items.get(file.name, "")):
+                return
+            opened.seek(0)
+            root = root_digest(opened, self._reader.limits)
+            opened.seek(0)
+            items = self._reader.items(opened, "", on_skip=lambda _: None)
+            sizes = (size_of(each.payload) for each, _ in self._seen.compared(self._messages(Message(None), items)))
+            while read := sum(islice(sizes, _BASELINE_STEP)):
+                yield read
+            self._seen.end(root)
+            if _mark(os.fstat(opened.fileno())) == file.mark:
+                self._seen.save_baseline()
 
     def _moves(self, new: Sequence[_File], found: Mapping[str, _File]) -> Iterator[dict[str, str | None]]:
         """The changes to the marks for the `new` files that were published under another name, in bounded steps.
@@ -459,8 +520,8 @@ def _prefix(settings: FolderSettings, context: Context) -> str:
     """Keeps the files of a stream's further folders apart from equal files in its first folder. It blocks."""
     stream = context.shared.settings.streams.get(context.stream)
     names = [each.name for each in (stream.sources if stream else ()) if isinstance(each, FolderSettings)]
-    has_prefix = needs_prefix(context, "folder", settings.name, names)
-    return f"{fingerprint(os.fsencode(settings.name))[:8]}/" if has_prefix else ""
+    prefix = prefix_of(context, "folder", settings.name, names)
+    return prefix and f"{prefix}/"
 
 
 def _name(path: str, folder: str) -> str:

@@ -126,7 +126,7 @@ class Intake(DocumentPreparer):
             is_in_order=is_in_order,
             backlog_since=backlog_since,
         )
-        if decoder is None or not decoder.is_needed(messages):
+        if decoder is None or not (select or decoder.is_needed(messages)):
             return await self._commit(messages, how)
         portions = decoder.portions(messages)
         duplicates = 0

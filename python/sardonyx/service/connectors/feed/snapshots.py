@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 from sardonyx.model import Document
 from sardonyx.publishing.identity import has_stated_id
-from sardonyx.publishing.intake.deduplication import with_final_ids
+from sardonyx.publishing.intake.deduplication import with_final_ids, with_returning_ids
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.sources.context import Context
 from sardonyx.store import seen
@@ -71,9 +71,12 @@ class Snapshots:
         return {key: last if former[key] in remembered else 0 for key in new if former[key] not in present}
 
     def named(self, new: Mapping[str, Document], since: Mapping[str, int]) -> list[Document]:
-        """The documents, with a longer id for each that returns. A stated id with its content stays a duplicate."""
-        unnamed = {key: (each, since[key]) for key, each in new.items() if since[key] and not has_stated_id(each)}
-        named = with_final_ids(list(unnamed.values()), FILES, self._shared.intake.references)
+        """The documents, with a longer id for each that returns. With a stated id, it must have changed back."""
+        references = self._shared.intake.references
+        stated = {key: each for key, each in new.items() if since[key] and has_stated_id(each)}
+        new = {**new, **dict(zip(stated, with_returning_ids(list(stated.values()), references), strict=True))}
+        unnamed = {key: (each, since[key]) for key, each in new.items() if since[key] and key not in stated}
+        named = with_final_ids(list(unnamed.values()), FILES, references)
         return list({**new, **{key: each.document for key, each in zip(unnamed, named, strict=True)}}.values())
 
     def complete(self) -> None:

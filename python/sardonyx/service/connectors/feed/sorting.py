@@ -40,6 +40,8 @@ class Sorted(NamedTuple):
     """Whether the response has an entry of the last poll under another fingerprint."""
     restored: Mapping[str, int]
     """The entries that have changed back; see `Versions.restored`."""
+    edited: Collection[str] = ()
+    """The entries that replace another version of themselves."""
 
 
 class Sorter:
@@ -50,8 +52,7 @@ class Sorter:
         self._context, self._memory, self._store = context, context.memory, context.shared.store
         self._withholds, self._ignore_counters, self._has_links = not notify_backlog, ignore_counters, has_links
         self._source = (self._memory.source_id, context.stream)
-        follows_versions = context.shared.intake.has_events(context.stream) and not has_links
-        self._versions = Versions(context) if follows_versions else None
+        self._versions = Versions(context) if context.shared.intake.has_events(context.stream) else None
         self._has_logged_rebuild = False
         self._pruned_at: datetime | None = None
         articles = filter(None, map(Article.from_mark, self._memory.present.values()))
@@ -72,7 +73,8 @@ class Sorter:
         pending = {key for key in entries if memory.items.get(key) == PENDING}
         known = {key for key in entries if key in memory.items or key in published} - pending
         known |= self._returned({key: each for key, each in articles.items() if key not in known})
-        restored = {} if self._versions is None else self._versions.restored(articles, known.difference(published))
+        replaced = {} if self._versions is None else self._versions.replaced(articles)
+        restored = {} if self._versions is None else self._versions.restored(replaced, known.difference(published))
         known.difference_update(restored)
         if all(key in known and (key in memory.items or key in published) for key in entries):
             return Sorted(marks, known, set(), overlaps=False, restored={})
@@ -95,7 +97,7 @@ class Sorter:
             self._report_undated(comparison.undecided(earlier), resumed_since)
             backlog |= earlier
         known |= rebuilt
-        return Sorted(marks, known, backlog - known, bool(rebuilt) or comparison.has_edits, restored)
+        return Sorted(marks, known, backlog - known, bool(rebuilt) or comparison.has_edits, restored, replaced)
 
     def remember(self, forgotten: Mapping[str, str]) -> None:
         """Take the marks that `Memory` has dropped. An entry without a date may be a new event when it returns."""

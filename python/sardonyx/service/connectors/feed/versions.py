@@ -27,12 +27,12 @@ class Versions:
         self._source = (context.memory.source_id, context.stream)
         self._pruned_at: datetime | None = None
 
-    def restored(self, entries: Mapping[str, Article], known: Collection[str]) -> dict[str, int]:
-        """The entries whose latest version differs, and which the feed has had before. `known` are remembered.
+    def restored(self, replaced: Mapping[str, str], known: Collection[str]) -> dict[str, int]:
+        """The entries of the result of `replaced` that the feed has had before. `known` are remembered.
 
         Each comes with a number that tells this return from other returns, and is the same if the poll is repeated.
         """
-        if not (replaced := self._replaced(entries)):
+        if not replaced:
             return {}
         shared = self._context.shared
         now = shared.clock.now()
@@ -47,7 +47,7 @@ class Versions:
         found |= rows
         return {key: found[digest].content for key in replaced if (digest := digest_of(key)) in found}
 
-    def _replaced(self, entries: Mapping[str, Article]) -> dict[str, str]:
+    def replaced(self, entries: Mapping[str, Article]) -> dict[str, str]:
         """By fingerprint, the latest version of each entry that has changed. An id that entries share names none."""
         memory = self._context.memory
         present = memory.present
