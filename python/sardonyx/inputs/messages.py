@@ -102,12 +102,15 @@ class Message(_Fields):
     """The id under which an earlier release may have stored it."""
     partition: int | None = None
     """Which of its source's `partitions` it comes from."""
+    listed_as: str | None = None
+    """The key of the message in a polled list whose link has led to it."""
 
     def __new__(
         cls, payload: bytes | str | None, name: str = "", document_id: str | None = None,
         timestamp: datetime | None = None, stream: str | None = None, since: int = 0, fault: DeadLetter | None = None,
         place: str = "", idempotency_key: str | None = None, *, content_type: str | None = None,
         content_encoding: str | None = None, former_key: KafkaKey | None = None, partition: int | None = None,
+        listed_as: str | None = None,
     ) -> Self:  # fmt: skip
         """Raises nothing: a `MessageBatch` checks the types."""
         fields = (payload, name, document_id, timestamp, stream, since, fault, place, idempotency_key)
@@ -117,6 +120,8 @@ class Message(_Fields):
             message.former_key = former_key
         if partition is not None:
             message.partition = partition
+        if listed_as is not None:
+            message.listed_as = listed_as
         return message
 
     def _replace(self, /, **changes: Any) -> Self:

@@ -459,6 +459,11 @@ class Account(Queries):
             return None  # admission refuses a wrong name
         return stream_warning(self._publishing.population.streams, self, stream)
 
+    def draft_area_refusal(self, draft: Subscription) -> str | None:
+        """Why no area can apply to a draft. The blocks of a join may name other streams than the join does."""
+        stream = None if draft.language == "xscl" else draft.stream
+        return self.area_refusal(stream and self.scope.stored_stream(stream))
+
     def area_refusal(self, stream: str | None) -> str | None:
         """Why no area can apply to the documents of a stream, given as it is stored; None stands for every stream."""
         streams = self._publishing.population.streams
@@ -506,6 +511,8 @@ class Account(Queries):
                 raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription)
             subscription, area = known.subscription, known.area
             by_log = known.delay_seconds is None  # the log lacks what still waits
+        elif area is not None and (reason := self.draft_area_refusal(subscription)):
+            raise InvalidFieldError(reason)
         subscription = self.complete(subscription)
         if (refusal := self.explanation_refusal(subscription)) is not None:
             raise refusal
@@ -618,8 +625,11 @@ class Account(Queries):
         """Which of the newest stored documents a draft would have matched, within `settings.limits`.
 
         A join gets them in their order, and matches the document of each notification. With `payloads` the matches in
-        the result have their bytes. `with_samples` includes uploaded samples. Raises `SubscriptionError`.
+        the result have their bytes. `with_samples` includes uploaded samples. Raises `SubscriptionError`, and
+        `InvalidFieldError` for an area that cannot apply.
         """
+        if area is not None and (reason := self.draft_area_refusal(draft)):
+            raise InvalidFieldError(reason)
         draft = self.complete(draft)
         with self.metered():
             select = self.recipient(draft, area).select

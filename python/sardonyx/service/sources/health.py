@@ -117,7 +117,8 @@ class Health:
     def note_warnings(self, warnings: Iterable[str]) -> None:
         """Replace the warnings, and log and report the new ones."""
         if (given := tuple(map(printable, warnings))) != self._reported_warnings:
-            self._reported_warnings, by_cause = given, {_OF_BATCH + _NUMBER.sub("", each)[:100]: each for each in given}
+            self._reported_warnings = given
+            by_cause = {_OF_BATCH + _NUMBER.sub("", each)[:100]: each for each in given}
             self._reporter.end_each(lambda key: key.cause.startswith(_OF_BATCH) and key.cause not in by_cause)
             for cause, text in by_cause.items():
                 self._reporter.begin("source-warning", text, cause=cause)

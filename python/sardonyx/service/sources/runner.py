@@ -442,7 +442,8 @@ class Runner:
         """
         if not (messages := [self._shared.intake.named(each, self.stream) for each in batch.messages]):
             return
-        if (snapshot := self._records if isinstance(self._records, SnapshotRecords) else None) is not None:
+        snapshot = batch.records or (self._records if isinstance(self._records, SnapshotRecords) else None)
+        if snapshot is not None:
             snapshot.discard()
             is_known = any(isinstance(each, Message) and each.since for each in messages)
             await asyncio.to_thread(snapshot.begin, batch.snapshot_of, was_in_source=is_known)
@@ -471,7 +472,7 @@ class Runner:
         mark = None if first_poll is None or first_poll.is_over else first_poll.mark
         # A fault may last. If such a batch counted as progress, the source's hold would never end.
         inputs = self._inputs if batch.is_in_order or (batch.is_progress and batch.problem is None) else {}
-        records = self._records
+        records = batch.records or self._records
         while messages:
             try:
                 if records is not None:

@@ -23,9 +23,10 @@ from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, shortened
+from sardonyx.publishing.intake.deduplication import with_returning_ids
 from sardonyx.publishing.intake.events import numbered
 from sardonyx.publishing.intake.policy import ENTRIES, FILES
-from sardonyx.publishing.intake.seen_records import SnapshotRecords, digest_without_formatting, root_digest
+from sardonyx.publishing.intake.seen_records import ListedRecords, digest_without_formatting, root_digest
 from sardonyx.service.connectors.feed.articles import ENTRY
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
@@ -144,8 +145,8 @@ class FeedSource(Source):
         )
         self._snapshots = Snapshots(context)
         records = record_source(context, ignore_formatting=settings.ignore_formatting)
-        self._listed_records = SnapshotRecords(records, decoder.record_key, has_events=self._has_events)
-        """The records of JSON messages. The runner compares them, but it gets nothing of an empty list."""
+        self._listed_records = ListedRecords(records, decoder.record_key, has_events=self._has_events)
+        """The records or the linked files of a list of JSON messages."""
         self._losses = Losses(context.reporter)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}
@@ -227,36 +228,51 @@ class FeedSource(Source):
             async for batch in self._whole(await self._version(key, only), {name: only.message}, former):
                 yield batch
         else:
-            # If no message has stayed, the links may be signed anew at every poll, and lead to the same files.
-            has_stable_links = self._has_events and not self._memory.present.keys().isdisjoint(found)
-            repeats = None if self._repeats_records or has_stable_links else f"a file of {self._id}"
-            former_keys = {key: _content_key(each) for key, each in found.items()}
-            unseen = await self._work(self._snapshots.unseen, found, former_keys)
-            # The runner compares the records of all messages. Known links are not followed again, and it lacks these.
-            is_whole = self._has_events and not any(isinstance(each.content, Link) for each in found.values())
-            if is_whole and self._record is not None and not self._repeats_records and self._snapshots.has_changed:
-                if not found:
-                    await self._work(self._listed_records.save_empty_list)
-                if not self._snapshots.has_previous and (unchanged := [key for key in found if key not in unseen]):
-                    # Releases up to 0.7.0 have forgotten the records of an unchanged message after a week.
-                    old = [Message(found[key].message, f"{name}#{key}") for key in unchanged]
-                    yield MessageBatch(old, policy=FILES, is_backlog=True, is_whole_snapshot=False)
-                unseen = {key: unseen.get(key, 0) for key in found}
-            new = []
-            for key, since in unseen.items():
-                each = found[key]
-                is_distinct = each.name or (self._has_events and not isinstance(each.content, Link))
-                retry_key = None if is_distinct else repeats
-                new.append(Message(each.message, f"{name}#{key}", since=since, idempotency_key=retry_key))
-            yield MessageBatch(
-                new,
-                marks=dict.fromkeys(found, _PUBLISHED),
-                policy=FILES,
-                is_backlog=self._is_backlog(found),
-                is_whole_snapshot=is_whole,
+            async with aclosing(self._list(found)) as batches:
+                async for batch in batches:
+                    yield batch
+
+    async def _list(self, found: Mapping[str, Extracted]) -> AsyncGenerator[MessageBatch]:
+        """The messages of a list that are new, or all of them if their inline records are one snapshot."""
+        has_links = any(isinstance(each.content, Link) for each in found.values())
+        has_records = self._record is not None
+        # If no message has stayed, the links may be signed anew at every poll, and lead to the same files.
+        has_stable_links = self._has_events and not self._memory.present.keys().isdisjoint(found)
+        repeats = None if self._repeats_records or has_stable_links else f"a file of {self._id}"
+        former_keys = {key: _content_key(each) for key, each in found.items()}
+        unseen = await self._work(self._snapshots.unseen, found, former_keys)
+        is_snapshot = self._has_events and not self._repeats_records and (has_records or has_links or not found)
+        records = self._listed_records if is_snapshot else None
+
+        def message(key: str, since: int) -> Message:
+            each = found[key]
+            is_distinct = each.name or (self._has_events and not isinstance(each.content, Link))
+            retry_key = None if is_distinct else repeats
+            listed_as = key if is_snapshot and (has_records or not is_distinct) else None
+            return Message(
+                each.message, f"{self._label}#{key}", since=since, idempotency_key=retry_key, listed_as=listed_as
             )
-            self._memory.retain(found)
-            await self._work(self._snapshots.complete)
+
+        if records is not None and self._snapshots.has_changed:
+            unchanged = [key for key in found if key not in unseen]
+            if unchanged and not self._snapshots.has_previous:  # the store does not know what these messages hold
+                old = [each for key in unchanged if (each := message(key, 0)).listed_as]
+                yield MessageBatch(old, policy=FILES, is_backlog=True, records=records, is_whole_snapshot=False)
+            records.unchanged = unchanged if has_links else ()
+            if not has_links:
+                unseen = {key: unseen.get(key, 0) for key in found}
+            if not unseen:
+                await self._work(records.save_without_messages)
+        yield MessageBatch(
+            [message(key, since) for key, since in unseen.items()],
+            marks=dict.fromkeys(found, _PUBLISHED),
+            policy=FILES,
+            is_backlog=self._is_backlog(found),
+            records=records,
+            is_whole_snapshot=is_snapshot,
+        )
+        self._memory.retain(found)
+        await self._work(self._snapshots.complete)
 
     async def _version(self, key: str, message: Extracted) -> str:
         """The hash of the file that a changed message links to, or else `key`: a link may be new at every poll."""
@@ -336,7 +352,7 @@ class FeedSource(Source):
         if self._contents.linked_format is None:
             steps = self._entries(new, entries)
         else:
-            steps = self._follow_links(await self._work(_by_date, new), entries.backlog, url, failed, marks)
+            steps = self._follow_links(await self._work(_by_date, new), entries, url, failed, marks)
         async with aclosing(steps):
             async for batch in steps:
                 yield batch
@@ -412,7 +428,7 @@ class FeedSource(Source):
     async def _follow_links(
         self,
         entries: _Entries,
-        backlog: Collection[str],
+        sorting: Sorted,
         url: str,
         failed: dict[str, str],
         marks: dict[str, str | None],
@@ -435,8 +451,11 @@ class FeedSource(Source):
             for (entry, _), outcome in zip(batch, outcomes, strict=True):
                 if isinstance(outcome, str):
                     failed[entry.fingerprint] = outcome
-                else:
-                    documents[entry.fingerprint in backlog] += _oldest_first(outcome)
+                    continue
+                linked = _oldest_first(outcome)
+                if entry.fingerprint in sorting.edited:
+                    linked = await self._work(with_returning_ids, linked, self._intake.references)
+                documents[entry.fingerprint in sorting.backlog] += linked
             for is_backlog, own in documents.items():
                 yield MessageBatch(own, policy=FILES, is_backlog=is_backlog)
         self._retries = {key: retry for key, retry in self._retries.items() if key in failed}
