@@ -20,10 +20,10 @@ from fastapi.testclient import TestClient
 from sardonyx import Document, Subscription
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.inputs.messages import MessageReader
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.kafka import clients
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.connectors.kafka.source import TopicSource
 from tests.routing.service.source_checks import frequent_checks as frequent_checks

@@ -59,7 +59,7 @@ class Health:
         self.is_answering = False
         """Whether it has brought documents, or ended a poll well, since its last error."""
         self.warnings: tuple[str, ...] = ()
-        """Those of the latest batch."""
+        """The warnings of the latest batch."""
         self.started_at = clock.now()
         self._read_at: datetime | None = None
         """As `caught_up_at`, but it outlasts a failure."""

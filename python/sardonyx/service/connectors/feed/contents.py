@@ -16,9 +16,10 @@ from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
 from sardonyx.inputs.json_records import JSON_IS_OFF
 from sardonyx.inputs.messages import Message
 from sardonyx.inputs.shown_urls import shown_url
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint, has_stated_id, shortened, was_wrapped
+from sardonyx.publishing.identity import has_stated_id, shortened, was_wrapped
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.sources.context import Context
@@ -155,7 +156,7 @@ class ContentsReader:
         return contents
 
     def _numbered(self, key: str, document: Document, counts: Counter[str]) -> tuple[str, Document]:
-        """The key and the document, which differ from those of equal events that came earlier in the response."""
+        """The key and the document, numbered if equal events came earlier in the response."""
         if has_stated_id(document) or not self._intake.has_events(self._stream):
             return key, document
         counts[key] += 1

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 
 from sardonyx.inputs.messages import Message
 from sardonyx.inputs.shown_urls import shown_url
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.model import DeadLetter
-from sardonyx.publishing.identity import fingerprint
 from sardonyx.service.notices.conditions import Reporter
 from sardonyx.service.sources.health import printable
 from sardonyx.service.sources.masking import Secrets

@@ -20,9 +20,10 @@ from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.feeds.links import first_link, public_url, split_credentials
 from sardonyx.inputs.messages import Message
 from sardonyx.inputs.shown_urls import shown_url
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint, shortened
+from sardonyx.publishing.identity import shortened
 from sardonyx.publishing.intake.deduplication import with_returning_ids
 from sardonyx.publishing.intake.events import numbered
 from sardonyx.publishing.intake.policy import ENTRIES, FILES
@@ -366,7 +367,7 @@ class FeedSource(Source):
         marks |= dict.fromkeys(entries.backlog.intersection(failed), PENDING)
         yield MessageBatch(marks=marks, follows_loss=has_lost)
         self._was_polled = True
-        # What a damaged response lacks has not left it.
+        # The items that a damaged response lacks have not left the source.
         if forgotten := memory.retain({*marks, *memory.present} if is_damaged else marks):
             await self._work(self._sorter.remember, forgotten)
         if not (contents.entries or is_damaged):

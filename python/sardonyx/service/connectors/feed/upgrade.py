@@ -18,8 +18,9 @@ from sardonyx.inputs.feeds.entries import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
 from sardonyx.inputs.shown_urls import shown_url
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint, shortened
+from sardonyx.publishing.identity import shortened
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FetchError, Response

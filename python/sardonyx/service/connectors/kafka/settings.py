@@ -110,7 +110,7 @@ class TopicSettings(SourceSettings, frozen=True):
         return Options(self.record, self.skip_repeated_records, group, self.ignore_formatting, self.obey_stream_header)
 
     def _label(self, context: Any) -> str:
-        """Keeps its records apart from those of an equally named topic of its stream on another cluster. It blocks."""
+        """Keeps its records apart from an equally named topic of its stream on another cluster. It blocks."""
         stream = context.shared.settings.streams.get(context.stream)
         topics = (each for each in (stream.sources if stream else ()) if isinstance(each, TopicSettings))
         clusters = [each.kafka for each in topics if self._topics[0] in each._topics]
