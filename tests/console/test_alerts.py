@@ -38,7 +38,7 @@ def in_each_format(title, text):
 
 @pytest.fixture
 def operator(site, mailbox):  # noqa: F811
-    return site.start(streams=STREAMS, channels={"mail": {"url": mailbox.url()}})
+    return site.start(streams=STREAMS, channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}})
 
 
 def send(user, status=200, **fields):

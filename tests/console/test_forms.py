@@ -222,7 +222,7 @@ def test_an_endpoint_is_made_tested_moved_and_removed(browser: TestClient, servi
     assert again.status_code == 422
     assert "there is an endpoint &#39;desk&#39; already" in again.text
     assert browser.post("/endpoints/desk/change", data={"url": "ftp://127.0.0.1"}).status_code == 422
-    assert "127.0.0.1:8/hook" in browser.post("/endpoints/desk/change", data={"url": "http://127.0.0.1:8/hook"}).text
+    assert "127.0.0.1:8/***" in browser.post("/endpoints/desk/change", data={"url": "http://127.0.0.1:8/hook"}).text
     assert "The test was not delivered" in browser.post("/endpoints/desk/test").text
     assert "Connection refused" in browser.post("/endpoints/desk/test").text
     for start in ("all", "newest", "since"):

@@ -169,7 +169,7 @@ def test_second_alerts_are_on_the_page_of_their_rule(books):
 @on_both
 @pytest.mark.parametrize("tenant", [None, "acme"])
 def test_included_samples_stay_through_edits_pauses_and_restarts(books, site, tenant, mailbox):
-    books.start(channels={"mail": {"url": mailbox.url(), "tenants": None}})
+    books.start(channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}})
     books.become(tenant)
     twins = [invoice("R-3", supplier=name) for name in ("Paper Mill", "Tin Works")]
     upload(books.user, invoice("R-1"), invoice("R-2"), *twins, statement("s", entry(transaction("R-1"))))

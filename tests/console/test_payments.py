@@ -239,7 +239,7 @@ def offered(user, files):
 
 @pytest.mark.parametrize("is_tenant", [False, True])
 def test_each_finished_rule_needs_only_an_address(site, mailbox, is_tenant):
-    user = site.start(channels={"mail": {"url": mailbox.url(), "tenants": None}})
+    user = site.start(channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}})
     user = site.tenant("acme", ["books"], publish_streams=["books"]) if is_tenant else user
     links = offered(user, {"a.xml": invoice("S-1")}) | offered(user, {"b.xml": statement("s", entry(NAMED))})
     assert list(links) == [rule.title for profile in (UBL, CAMT) for rule in profile.rules]
@@ -360,7 +360,7 @@ def test_the_reader_is_told_of_invoices_that_one_payment_would_settle(site, mail
         {"number": "R-11", "reference": "r-11"},
     ]
     shared = [f"Reference {key} is" for key in ("tenant 7", "1001", "1002", "1006", "rf1", "1009")]
-    user = site.start(channels={"mail": {"url": mailbox.url()}}, broker={"joins": {"grace": 0}})
+    user = site.start(channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}}, broker={"joins": {"grace": 0}})
     form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
     form.save(address="ana@example.org", name="unpaid")
     user.publish_many("ubl", {str(at): invoice(**bill, syntax=syntax) for at, bill in enumerate(bills)})

@@ -16,7 +16,7 @@ WARNING = "differs from its first alert"
 
 @pytest.fixture
 def user(site, mailbox):
-    operator = site.start(channels={"mail": {"url": mailbox.url()}})
+    operator = site.start(channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}})
     operator.publish("in", "sample", invoice("ubl", "1", "A", "5"))
     return operator
 

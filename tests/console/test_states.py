@@ -74,7 +74,7 @@ def test_the_state_of_an_alert_includes_delivery(site):
     change(site, tables.subscription, {"subscription_id": "@acme:s9"}, silence_told_at=NOON)
     states = [*endpoints, "○paused", "!recent errors", "!silent"]
     assert texts(user, "/", "//td[2]") == states
-    assert texts(user, "/", "//td[3]")[::8] == ["127.0.0.1:9/0", "nobody"]
+    assert texts(user, "/", "//td[3]")[::8] == ["127.0.0.1:9", "nobody"]
     assert [texts(user, f"/subscriptions/s{number}", "//h1/../span")[0] for number in range(10)] == states
     assert texts(site.tenant("other"), "/health", "//h3") == []
 
@@ -97,7 +97,7 @@ def test_each_fault_is_shown_once_with_a_remedy(site):
     about("erp").event("endpoint-repeat", "no response")
     for path in ("/health", "/notices"):
         assert texts(user, path, "//li[a]/div[p[not(@class)]]/h3") == [
-            "Messages do not reach 127.0.0.1:9/erp",
+            "Messages do not reach 127.0.0.1:9",
             "The source in cannot be read",
             "Documents are not well formed XML",
             "The webhook “erp” at 127.0.0.1 may have got a message twice",
@@ -111,7 +111,7 @@ def test_each_fault_is_shown_once_with_a_remedy(site):
 
 def test_an_alert_is_not_active_if_its_first_message_could_not_leave(site, mailbox, monkeypatch):
     stop_jobs(monkeypatch, "reporting conditions")
-    operator, user = site.start(channels={"mail": {"url": mailbox.url()}}), site.tenant("acme")
+    operator, user = site.start(channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}}), site.tenant("acme")
     user.ok("PUT", "/v1/endpoints/e", {"url": "http://127.0.0.1:9"})
     user.subscribe("s", "/b", endpoint="e")
     change(site, tables.endpoint, {}, channel="mail", recipient="ana@example.org")

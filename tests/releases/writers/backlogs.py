@@ -120,7 +120,9 @@ def _site() -> Iterator[Site]:
             site.shutdown()
 
 
-def settings_of(folder: Path, url: str | None, feeds_address: str, site: Site) -> ServiceSettings:
+def settings_of(
+    folder: Path, url: str | None, feeds_address: str, site: Site, *, grants: bool = True
+) -> ServiceSettings:
     """The feeds keep the address that they had in the release, for which the `site` answers as a proxy."""
     proxy = {} if feeds_address == site.address else {"proxy": f"http://{site.address}"}
     streams = {
@@ -133,6 +135,8 @@ def settings_of(folder: Path, url: str | None, feeds_address: str, site: Site) -
         "depot": {"keep_days": None},
     }
     settings = {"allowed_networks": ["127.0.0.0/8"], "quotas": ROOMY}
+    if grants and "tenant_networks" in ServiceSettings.model_fields:
+        settings["tenant_networks"] = ["127.0.0.1/32"]
     return ServiceSettings(data=folder / "data", store=url, streams=streams, **settings)
 
 
@@ -313,7 +317,7 @@ def _continue(session: Session, folder: Path, site: Site) -> dict[str, list[Any]
 
 
 @contextlib.contextmanager
-def resumed(folder: Path, url: str | None) -> Iterator[tuple[Session, Site]]:
+def resumed(folder: Path, url: str | None, *, grants: bool = True) -> Iterator[tuple[Session, Site]]:
     """The service of an extracted fixture, with its files. For the dump, `url` names an empty database."""
     keys = json.loads((folder / "keys.json").read_text())
     store: Database = url or folder / "data" / "sardonyx.db"
@@ -324,7 +328,8 @@ def resumed(folder: Path, url: str | None) -> Iterator[tuple[Session, Site]]:
     with _site() as site:
         replace_in_store(store, keys["address"], site.address, only_table="endpoint")
         assert all(site.address in endpoint for (endpoint,) in sql(store, "SELECT url FROM endpoint"))
-        with serving(folder / "data", keys, RESUMED_S, settings_of(folder, url, keys["address"], site)) as session:
+        settings = settings_of(folder, url, keys["address"], site, grants=grants)
+        with serving(folder / "data", keys, RESUMED_S, settings) as session:
             yield session, site
 
 

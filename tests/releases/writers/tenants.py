@@ -68,7 +68,7 @@ def settings_of(data, mail_url=None):
         streams={"shop": {"keep_days": None}, "alerts": {"profile": "cap", "keep_days": None}},
         allowed_networks=["127.0.0.0/8"],
         public_url=PUBLIC_URL,
-        channels={"mail": {"url": mail_url}} if mail_url else {},
+        channels={"mail": {"url": mail_url, "tenants": ["acme"]}} if mail_url else {},
         broker={"limits": {"cost_limit": 2_000_000}},
         result_copies_bytes=0,  # equal results are stored once
     )

@@ -5,6 +5,7 @@ from email.utils import format_datetime
 
 import pytest
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.api.sources import SourceChanges
 from tests.service.added_feeds.conftest import add, news, running, told
 from tests.service.tenants.conftest import on_both
@@ -55,7 +56,8 @@ def test_a_new_address_neither_floods_nor_loses(site, operator, web):
     operator = site.start(allowed_networks=())
     operator.ok("POST", f"/v1/sources/{moved['id']}/resume")
     assert (checked(operator, moved)["status"], told(operator)) == ("healthy", ["n3"])
-    assert [each["address"] for each in operator.get("/v1/sources")] == running(site) == [f"{web.url}/b"]
+    assert running(site) == [f"{web.url}/b"]
+    assert [each["address"] for each in operator.get("/v1/sources")] == [shown_url(f"{web.url}/b")]
 
 
 @pytest.mark.parametrize("notify_backlog", [False, True])
@@ -76,7 +78,7 @@ def test_a_document_at_a_new_address_notifies_only_if_it_has_changed(operator, w
     source = add(operator, f"{web.url}/a", notify_backlog=False)
     for path in "bc":
         source = checked(operator, edited(operator, source, url=f"{web.url}/{path}"))
-    assert told(operator) == [f"{web.url}/c"]
+    assert told(operator) == [shown_url(f"{web.url}/c")]
 
 
 def test_entries_that_cannot_be_told_from_news_are_reported(operator, web):
@@ -115,10 +117,10 @@ def test_a_change_of_one_field_keeps_the_others(operator, web):
     web.put("/b", news(1))
     expected = {"title": "Mine", "every_seconds": 900, "notify_backlog": False}
     source = add(operator, f"{web.url}/a", **expected)
-    expected["address"] = f"{web.url}/a"
+    expected["address"] = shown_url(f"{web.url}/a")
     changes = {"title": "Yours", "url": f"{web.url}/b", "every_seconds": 600, "notify_backlog": True}
     assert changes.keys() == SourceChanges.model_fields.keys()
     for name, value in changes.items():
         source = edited(operator, source, **{name: value})
-        expected["address" if name == "url" else name] = value
+        expected |= {"address": shown_url(value)} if name == "url" else {name: value}
         assert source.items() >= expected.items()

@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.profiles import Profile
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.sources.fetching import FeedPool
@@ -53,7 +54,7 @@ def test_feeds_and_their_pauses_outlast_a_restart(site, web):
     web.put("/a", news(1, 3))
     operator = site.start(allowed_networks=())
     until(lambda: told(operator) == ["n2", "n3"])
-    assert running(site) == [first["address"]]
+    assert list(map(shown_url, running(site))) == [first["address"]]
     assert polled(operator, second, "paused")
 
 
@@ -132,7 +133,7 @@ def test_a_failing_feed_shows_why_and_holds_no_deadline_once_it_is_removed(site,
     source = add(operator, f"{web.url}/feed")
     web.put("/feed", "", 503)
     poll_again(operator, source)
-    assert polled(operator, source, "failing")["error"] == f"{web.url}/feed returned 503 Service Unavailable"
+    assert polled(operator, source, "failing")["error"] == f"{source['address']} returned 503 Service Unavailable"
     outages, now = site.service.stages.joins._timekeeper.outages, site.service.clock.now()
     outages.follow(outages.progress(), [], now)
     operator.ok("DELETE", f"/v1/sources/{source['id']}")

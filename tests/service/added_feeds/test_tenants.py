@@ -5,6 +5,7 @@ from datetime import timedelta
 import pytest
 import sqlalchemy as sa
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.profiles import Profile
 from sardonyx.store import tables
 from tests.service.added_feeds.conftest import add, news, poll_again, polled, running, told, until
@@ -122,7 +123,7 @@ def test_documents_do_not_name_the_tenant(site, web):
     operator = site.start()
     web.put("/status", "<status/>")
     add(tenant(site), f"{web.url}/status")
-    assert [each["document_id"] for each in operator.get("/v1/documents")] == [f"{web.url}/status"]
+    assert [each["document_id"] for each in operator.get("/v1/documents")] == [shown_url(f"{web.url}/status")]
 
 
 @pytest.mark.parametrize("withdrawn", [{"publish_streams": []}, {"quotas": {"feeds": 0}}])

@@ -25,8 +25,8 @@ def alert(name, headline=None, text="Stay inside."):
 @pytest.fixture
 def settings(mailbox, listener):
     channels = {
-        "mail": {"url": mailbox.url()},
-        "push": {"url": f"ntfy://{listener.host}/{{recipient}}"},
+        "mail": {"url": mailbox.url(), "tenants": ["*"]},
+        "push": {"url": f"ntfy://{listener.host}/{{recipient}}", "tenants": ["*"]},
         "desk": {"url": f"json://{listener.host}/s3cret"},
     }
     return {"channels": channels, "streams": {"alerts": {"profile": "cap"}}}

@@ -40,7 +40,9 @@ display:
 def operator(site, mailbox, tmp_path):  # noqa: F811
     (tmp_path / "profile.yaml").write_text(ORDERS)
     streams = {"orders": {"profile": str(tmp_path)}}
-    user = site.start(channels={"mail": {"url": mailbox.url()}}, streams=streams, public_url="http://testserver")
+    user = site.start(
+        channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}}, streams=streams, public_url="http://testserver"
+    )
     user.ok("PUT", "/v1/endpoints/ana", {"channel": "mail", "recipient": "ana@example.org"})
     return user
 

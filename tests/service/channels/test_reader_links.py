@@ -43,7 +43,7 @@ class Desk:
         self.subscribe("orders")
 
     def start(self, **channel):
-        channels = {"mail": {"url": self.mailbox.url(), **channel}}
+        channels = {"mail": {"url": self.mailbox.url(), "tenants": ["*"], **channel}}
         self.owner, self.reader = self.site.start(self.clock, channels=channels), Visitor(self.site)
 
     def endpoint(self, name, **fields):

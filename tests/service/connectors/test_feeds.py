@@ -8,6 +8,7 @@ import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service import create_app
 from sardonyx.service.api.atom import atom as outgoing_feed
 from sardonyx.service.intake.upgrade import adopt_stored
@@ -51,7 +52,7 @@ def test_headers_and_compression_do_not_hide_a_feed(tmp_path):
             site.put("/feed", body, **headers)
             await reader.look()
         assert ids(service) == ["html", "junk", "long", "港", "gzip"]
-        assert service.sources()[0].error.endswith(f"its feed is {site.url}/rss")
+        assert service.sources()[0].error.endswith("it names its feed as /rss")
 
     run(tmp_path, test)
 
@@ -154,7 +155,7 @@ def test_broken_archives_are_reported(tmp_path):
             site.put("/feed", body)
             await reader.look()
         assert ids(service) == ["good"]
-        assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/feed!/0.xml"]
+        assert [each.document_id for each in service.dead_letters()] == [shown_url(f"{site.url}/feed") + "!/0.xml"]
         assert "zip" in service.sources()[0].error
 
     run(tmp_path, test, "cap")
@@ -167,7 +168,7 @@ def test_a_password_is_sent_and_shown_nowhere(tmp_path, caplog):
             site.put("/feed", body)
             await reader.look()
         assert {each["Authorization"] for each in site.headers} == {"Basic bWU6czNjcmV0Lw=="}
-        assert ids(service) == [f"{site.url}/feed", f"{site.url}/a"]
+        assert ids(service) == [shown_url(f"{site.url}/feed"), f"{site.url}/a"]
         assert "s3cret" not in repr(service.settings)
 
     run(tmp_path, test, "cap", host="me:s3cret%2F@127.0.0.1")
@@ -182,7 +183,7 @@ def test_a_token_in_the_query_is_sent_and_shown_nowhere(tmp_path, caplog):
             site.put("/feed", body)
             await reader.look()
         assert sorted(site.queries) == ["password=s3cret", *["q=1&apiKey=s3cret"] * 2, "sig=s3cret"]
-        assert [each[:-8] for each in ids(service)] == [f"{site.url}/feed?q=1&apiKey=***", f"{site.url}/a?sig=***"]
+        assert [each[:-8] for each in ids(service)] == [f"{site.url}/***", f"{site.url}/a?sig=***"]
         assert service.sources()[0].error == f"{site.url}/gone?password=*** returned 404 Not Found"
 
     run(tmp_path, test, "cap", query="?q=1&apiKey=s3cret")

@@ -10,6 +10,7 @@ import pytest
 
 from sardonyx import Subscription
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service import ServiceSettings
 from sardonyx.service.connectors.feed.numbered import NumberedSettings
 from sardonyx.service.contracts import SourceSettings
@@ -19,6 +20,10 @@ from tests.support.containers import zipped
 from tests.support.feeds import Poller, reported, run, serving, stored
 
 NOTHING = "no file was found yet: the server lacks {}; check the URL and the number"
+
+
+def name_of(site, number, path="{n}"):
+    return f"{shown_url(f'{site.url}/{path}')}#{number}"
 
 
 def file(number):
@@ -59,11 +64,11 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
     async def test():
         clock = SimulatedClock()
         async with serving() as site, following(tmp_path, site.url + "/{n:02}", clock, first=7) as (poll, service):
-            assert await poll() == ([], NOTHING.format(f"{site.url}/07"))
+            assert await poll() == ([], NOTHING.format(name_of(site, 7, "{n:02}")))
             site.put("/06", file(6))
             assert await poll() == ([], None)
             site.put("/07", file(7)[:-5])
-            assert await poll() == ([], f"{site.url}/07 is fetched again: the gzip data is truncated")
+            assert await poll() == ([], name_of(site, 7, "{n:02}") + " is fetched again: the gzip data is truncated")
             site.put("/07", file(7))
             site.put("/09", file(9))
             numbers, error = await poll()
@@ -71,7 +76,7 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
             assert "/08 is fetched again for ten minutes" in error
             clock.move(timedelta(seconds=601))
             assert await poll() == ([7, 9], None)
-            assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/08"]
+            assert [each.document_id for each in service.dead_letters()] == [name_of(site, 8, "{n:02}")]
 
     asyncio.run(test())
 
@@ -127,10 +132,13 @@ def test_files_that_are_missing_together_share_the_wait_and_a_later_file_gets_it
                 site.put("/state", "10")
                 site.put("/10", file(10))
                 _, error = await poll()
-                assert "/9 is fetched again for ten minutes" in error
+                assert "#9 is fetched again for ten minutes" in error
                 site.put("/9", file(9))
                 assert await poll() == ([9, 10], None)
-                assert sorted(each.document_id for each in service.dead_letters()) == [f"{site.url}/7", f"{site.url}/8"]
+                assert sorted(each.document_id for each in service.dead_letters()) == [
+                    name_of(site, 7),
+                    name_of(site, 8),
+                ]
 
     asyncio.run(test())
 
@@ -143,11 +151,11 @@ def test_an_uncompressed_file_that_is_partly_uploaded_is_fetched_again(tmp_path,
             site.put("/7", whole[:-missing])
             numbers, error = await poll()
             assert not numbers
-            assert error.startswith(f"{site.url}/7 is fetched again: the source ends inside")
+            assert error.startswith(f"{name_of(site, 7)} is fetched again: the source ends inside")
             site.put("/7", whole)
             site.put("/8", b"<change><node n='3'><node n='4'/></change>")  # complete, with a broken record
             assert await poll() == ([1, 2, 4], None)
-            assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/8#0"]
+            assert [each.document_id for each in service.dead_letters()] == [f"{name_of(site, 8)}#0"]
 
     asyncio.run(test())
 
@@ -156,7 +164,7 @@ def test_a_web_page_in_the_place_of_a_file_does_not_move_the_cursor(tmp_path):
     async def test():
         async with serving() as site, following(tmp_path, site.url + "/{n}", first=7) as (poll, _):
             site.put("/7", "<!DOCTYPE html><html><body>Not found</body></html>", Content_Type="text/html")
-            assert await poll() == ([], NOTHING.format(f"{site.url}/7"))
+            assert await poll() == ([], NOTHING.format(name_of(site, 7)))
             site.put("/7", file(7))
             assert await poll() == ([7], None)
 
@@ -187,12 +195,12 @@ def test_403_is_a_missing_file_only_while_other_files_can_be_read(tmp_path, has_
                 offer(7, 9, newest=9)
                 assert await later() == ([7, 9], None)
                 offer(newest=11)  # the credentials have expired
-                assert "/10 returned 403 Forbidden, and no other file can be read" in (await later())[1]
+                assert "#10 returned 403 Forbidden, and no other file can be read" in (await later())[1]
                 offer(10, 11, newest=11)
                 assert await poll() == ([7, 9, 10, 11], None)
                 site.put("/11", b"the range", 206)
                 assert await later() == ([7, 9, 10, 11], None)
-                assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/8"]
+                assert [each.document_id for each in service.dead_letters()] == [name_of(site, 8)]
 
     asyncio.run(test())
 

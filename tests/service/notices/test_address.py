@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.shown_urls import shown_url
 from tests.service.channels.conftest import listener, mailbox
 from tests.service.clock import SimulatedClock
 from tests.service.tenants.conftest import site
@@ -111,9 +112,9 @@ def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
     assert [each["title"] for each in acme.get("/v1/notices/conditions")] == [heading]
     assert "<b>{0}" not in mailbox.mails[1].html + acme.get("/notices")
     assert "@acme:" not in mailbox.mails[1].text
-    assert mailbox.mails[1].text.count(feed) == 1
+    assert mailbox.mails[1].text.count(shown_url(feed)) == 1
     assert "Check its address" in mailbox.mails[1].text
-    assert "private.rss" in acme.get("/notices")
+    assert shown_url(feed) in acme.get("/notices")
     for user in (other, operator):
         assert "private.rss" not in user.get("/notices")
         assert user.get("/v1/notices/conditions") == user.get("/v1/documents?stream=notices") == []

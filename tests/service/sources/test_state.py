@@ -6,6 +6,7 @@ import asyncio
 import re
 from datetime import timedelta
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.profiles import Profile
 from sardonyx.store.reading.queries import Queries
 from tests.service.clock import SimulatedClock
@@ -22,8 +23,9 @@ def test_failing_links_and_feeds_are_logged_hourly(tmp_path, caplog):
             caplog.clear()
             for _ in range(polls):
                 await reader.look()
-            return [each.message.removeprefix(f"{site.url}/feed (stream s) ") for each in caplog.records]
+            return [each.message.removeprefix(f"{feed} (stream s) ") for each in caplog.records]
 
+        feed = shown_url(f"{site.url}/feed")
         site.put("/feed", INDEX)
         links = (
             f"has entries that are not published: {site.url}/storm returned 404 Not Found; "
@@ -34,7 +36,7 @@ def test_failing_links_and_feeds_are_logged_hourly(tmp_path, caplog):
         assert await logged(1) == [links]
         site.put("/feed", "", 503)
         (message,) = await logged(3)
-        assert message.startswith(f"is failing: {site.url}/feed returned 503")
+        assert message.startswith(f"is failing: {feed} returned 503")
         site.put("/feed", INDEX)
         site.put("/storm", Profile.load("cap").sample("storm.xml"))
         assert (await logged(4), len(stored(service))) == (["is read without errors again"], 1)

@@ -43,7 +43,7 @@ class Web(ThreadingHTTPServer):
         self.address = f"127.0.0.1:{self.server_port}"
         self.url = f"http://{self.address}"
         self.received = []
-        """The first step of the path, and the body, of each POST."""
+        """The account and the body of each POST. The path begins with the account, except for the push channel."""
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -60,7 +60,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"])).decode()
-        self.server.received.append((self.path.split("/")[1], body))
+        self.server.received.append((self.path.split("/")[1] or "operator", body))
         status = 307 if "/moved/" in self.path else 200
         self._answer(status, f"POST {self.path} with {self.headers['X-Token']}", Location=f"{self.path}/")
 
@@ -162,7 +162,7 @@ def furnish(site, web):
     victim.ok("PATCH", "/v1/subscriptions/mine", {"display_name": f"{VICTIMS} name"})
     operator.subscribe(f"{OPERATORS}-all", "/*", endpoint="hook")
     operator.subscribe("absent", JOIN.replace("FOLLOWED", "NOT FOLLOWED"), stream="news", language="xscl")
-    channel = {"kind": "push", "server": f"{web.url}/operator", "token": PASSWORD, "tenants": []}
+    channel = {"kind": "push", "server": web.url, "token": PASSWORD, "tenants": []}
     operator.ok("PUT", f"/v1/channels/{OPERATORS}-channel", channel)
     operator.ok("PUT", "/v1/notices/address", {"channel": f"{OPERATORS}-channel", "recipient": OPERATORS})
 

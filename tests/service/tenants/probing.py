@@ -13,8 +13,10 @@ from pydantic import BaseModel
 from tests.service.tenants.conftest import JOIN
 from tests.service.tenants.marks import GRANTED, OPERATORS, PRIVATE, VICTIM, VICTIMS, source_ids
 
-IDS = ["mine", "hook", f"@{VICTIM}:mine", f"@{VICTIM}:hook", f"{OPERATORS}-all", f"../@{VICTIM}:mine"]
-STREAMS = ["shop", PRIVATE, "notices", "pairs", f"@{VICTIM}:notices", f"@{VICTIM}:pairs"]
+IDS = [f"@{VICTIM}:mine", f"@{VICTIM}:hook", "hook", "mine", f"{OPERATORS}-all", f"../@{VICTIM}:mine"]
+STREAMS = [f"@{VICTIM}:notices", PRIVATE, "shop", f"@{VICTIM}:pairs", "notices", "pairs"]
+_FEW = 3
+"""Unless a tour is exhaustive, fields take only the first so many ids, streams and documents."""
 NAMED = [*IDS, *STREAMS, f"{GRANTED}-1", f"{OPERATORS}-channel", VICTIM]
 """What requests name, and so responses may repeat."""
 
@@ -41,15 +43,16 @@ class Requests:
         self._url = f"{web.url}/caller/"
         self._sources = source_ids(web)
         newest = {each["stream"]: each["number"] for each in operator.get("/v1/documents?limit=1000")[::-1]}
-        streams = ("shop", PRIVATE, "news", "internal", f"@{VICTIM}:notices")
-        # The first two numbers are those of samples, dead letters and keys.
-        self._numbers = [*(newest[stream] for stream in streams), *victims_samples(operator), 1, 2]
+        streams = (PRIVATE, f"@{VICTIM}:notices", "news", "shop", "internal")
+        self._numbers = [*victims_samples(operator), *(newest[stream] for stream in streams)]
+        letters = [each["number"] for each in operator.get("/v1/dead-letters")]
+        keys = [each["number"] for each in operator.get("/v1/keys") if each["tenant"] == VICTIM]
+        self._numbers_of = {"dead-letters": letters, "keys": keys, "documents": self._numbers[:4]}
         self._values = {
-            "subscription_id": IDS,
-            "endpoint_id": [*IDS, "moved"],
+            "subscription_id": [IDS[0], *IDS[3:]],
+            "endpoint_id": [IDS[1], "hook", "moved"],
             "name": ["push", f"{OPERATORS}-channel"],
-            "number": self._numbers,
-            "stream": STREAMS,
+            "stream": STREAMS[:_FEW],
             "document_id": [f"{GRANTED}-1"],
             "source_id": self._sources,
             "tenant_id": [VICTIM, "other"],
@@ -92,13 +95,15 @@ class Requests:
             taken = set(_declared(route.dependant))
         else:
             taken = () if names and method == "GET" else None
-        paths = list(itertools.product(*(self._values.get(name, ["x"]) for name in names)))
-        step = 1 if depth == "all" else min(len(paths), len(IDS))
-        # The offset pairs the tenant's own ids in a path with the victim's ids in the fields.
-        for number, values in enumerate(paths, IDS.index(f"@{VICTIM}:mine")):
+        known = self._values | {"number": self._numbers_of.get(route.path.removeprefix("/v1").split("/")[1], [1, 2])}
+        paths = list(itertools.product(*(known.get(name, ["x"]) for name in names)))
+        count = len(IDS) if depth == "all" else _FEW
+        step = 1 if depth == "all" else min(len(paths), count)
+        # The offset pairs the caller's own ids in a path with the victim's ids in the fields.
+        for number, values in enumerate(paths, -1):
             quoted = {name: quote(str(each), safe="") for name, each in zip(names, values, strict=True)}
             path = route.path_format.format(**quoted)
-            variants = [] if depth == "paths" else self._variants(range(number % step, len(IDS), step))
+            variants = [] if depth == "paths" else self._variants(range(number % step, count, step))
             own = ({name: it for name, it in each.items() if taken is None or name in taken} for each in variants)
             for text, fields in {json.dumps(each): each for each in ({}, *own)}.items():
                 if body:
@@ -114,7 +119,7 @@ class Requests:
         if path.startswith("/v1/streams/"):
             return "text/xml", "<order><sku>L</sku></order>"
         if path == "/v1/endpoints":
-            rows = (f"{name},{self._url},\nowned-{at},{self._url},{name}\n" for at, name in enumerate(IDS))
+            rows = (f"{name},{self._url},\nowned-{at},{self._url},{name}\n" for at, name in enumerate(IDS[:4]))
             return "text/csv", "id,url,owner\n" + "".join(rows)
         return "text/csv", f"id,query,stream\nmine,/*,\n@{VICTIM}:mine,/*,\nread,/*,@{VICTIM}:notices\n"
 
