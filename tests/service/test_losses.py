@@ -9,6 +9,7 @@ import pytest
 import sqlalchemy as sa
 
 from sardonyx import Document, Subscription
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.profiles import Profile
 from sardonyx.relational import install
 from sardonyx.service.accounts import endpoints
@@ -68,7 +69,7 @@ def test_removed_sources_leave_overview_and_metrics_and_return_without_repeating
         async with listening(service) as client:
             await soon(lambda: is_done(service))
             pages = [await (await client.get(path)).text() for path in ("/sources", "/metrics")]
-            return [str(folder) in page for page in pages], ["/news" in page for page in pages], len(stored(service))
+            return [str(folder) in page for page in pages], ["/***" in page for page in pages], len(stored(service))
 
     async def go():
         async with serving() as site:
@@ -83,7 +84,7 @@ def test_removed_sources_leave_overview_and_metrics_and_return_without_repeating
                 count = 2 - len(kept)
                 found = await serve(kept, lambda _, count=count: caplog.text.count("no longer followed") == count)
                 assert found == (shown, [False, False], 1)
-            assert f"{site.url}/news (stream s) is no longer followed" in caplog.text
+            assert shown_url(f"{site.url}/news") + " (stream s) is no longer followed" in caplog.text
             site.put("/news", rss(item("2"), item("1")))
             found = await serve(both, lambda service: are_read(service) and len(stored(service)) > 1)
             assert found == ([True, True], [True, True], 2)

@@ -215,7 +215,9 @@ def test_the_service_decides_who_may_use_a_channel(tmp_path):
     channels = {
         "operators": {"scripted": send},
         "listed": {"scripted": send, "tenants": ["acme"]},
-        "addressed": {"scripted": send, "options": {"takes_recipient": True}},
+        "addressed": {"scripted": send, "options": {"takes_recipient": True}, "tenants": ["*"]},
+        "unlisted": {"scripted": send, "options": {"takes_recipient": True}},
+        "common": {"scripted": send, "tenants": ["*"]},
         "others": {"scripted": send, "options": {"takes_recipient": True}, "tenants": ["other"]},
         "separate": {"scripted": send, "options": {"is_per_tenant": True}},
     }
@@ -224,7 +226,8 @@ def test_the_service_decides_who_may_use_a_channel(tmp_path):
         key = client.post("/v1/keys", json={"name": "k", "tenant": "acme", "scopes": ["subscribe"]}).json()["key"]
         acme = {"Authorization": f"Bearer {key}"}
         usable = [[each["name"] for each in client.get("/v1/channels", headers=who).json()] for who in ({}, acme)]
-        assert usable == [["operators", "listed", "addressed", "others"], ["listed", "addressed", "separate"]]
+        assert usable[0] == ["operators", "listed", "addressed", "unlisted", "common", "others"]
+        assert usable[1] == ["listed", "addressed", "separate"]
         for fields, said in (
             ({"channel": "operators"}, "there is no channel"),
             ({"channel": "addressed"}, "needs a recipient"),

@@ -92,7 +92,8 @@ def test_pages_of_the_api(service, client):
     assert names() == [*NAMES, "x_y"]
     assert names(after="e049", limit=50) == NAMES[50:100]
     assert names(search="E11", after="e117") == NAMES[118:]
-    assert names(search="_") == names(search="%") == names(unhealthy=True) == ["x_y"]
+    assert names(search="_") == names(unhealthy=True) == ["x_y"]
+    assert names(search="%") == []
 
 
 def test_pages_of_the_console(service, client):

@@ -92,7 +92,7 @@ def test_a_new_address_takes_no_alert_with_it_and_overwrites_no_endpoint(site, m
 
 def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
     settings = {
-        "channels": {"mail": {"url": mailbox.url(), "tenants": ["acme"]}},
+        "channels": {"mail": {"url": mailbox.url(), "tenants": ["*"]}},
         "notices": {"channel": "mail", "recipient": "ops@example.org"},
     }
     operator = site.start(clock := SimulatedClock(), **settings)
@@ -116,7 +116,7 @@ def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
     assert "Check its address" in mailbox.mails[1].text
     assert shown_url(feed) in acme.get("/notices")
     for user in (other, operator):
-        assert "private.rss" not in user.get("/notices")
+        assert shown_url(feed) not in user.get("/notices")
         assert user.get("/v1/notices/conditions") == user.get("/v1/documents?stream=notices") == []
     assert operator.told("all notices") == []
     operator.ok("DELETE", "/v1/tenants/acme")

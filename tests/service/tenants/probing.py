@@ -15,15 +15,13 @@ from tests.service.tenants.marks import GRANTED, OPERATORS, PRIVATE, VICTIM, VIC
 
 IDS = [f"@{VICTIM}:mine", f"@{VICTIM}:hook", "hook", "mine", f"{OPERATORS}-all", f"../@{VICTIM}:mine"]
 STREAMS = [f"@{VICTIM}:notices", PRIVATE, "shop", f"@{VICTIM}:pairs", "notices", "pairs"]
-_FEW = 3
-"""Unless a tour is exhaustive, fields take only the first so many ids, streams and documents."""
 NAMED = [*IDS, *STREAMS, f"{GRANTED}-1", f"{OPERATORS}-channel", VICTIM]
 """What requests name, and so responses may repeat."""
 
 
 @cache
-def _reads_undeclared_fields(module):
-    return re.search(r"query_params|\.form\(", inspect.getsource(module)) is not None
+def _reads_undeclared_fields(endpoint):
+    return re.search(r"query_params|\.form\(|_read\w*\(request", inspect.getsource(endpoint)) is not None
 
 
 def _declared(dependant):
@@ -52,7 +50,7 @@ class Requests:
             "subscription_id": [IDS[0], *IDS[3:]],
             "endpoint_id": [IDS[1], "hook", "moved"],
             "name": ["push", f"{OPERATORS}-channel"],
-            "stream": STREAMS[:_FEW],
+            "stream": STREAMS[:3],
             "document_id": [f"{GRANTED}-1"],
             "source_id": self._sources,
             "tenant_id": [VICTIM, "other"],
@@ -79,11 +77,10 @@ class Requests:
         yield {"name": "other", "scopes": ["admin"], "tenant": VICTIM, "follow": True, "suspended": True, "after": 0}
         yield {"paused": True, "display_name": "other"}
 
-    def of(self, route, depth):
-        """A route's requests, for every value of its path.
+    def of(self, route, count):
+        """A route's requests, for every value of its path, with the first `count` ids and streams in their fields.
 
-        With the depth "paths", they have no fields. With "shared", the paths share out the ids in the fields, and with
-        "all" each path gets each.
+        Unless these are all, the paths share them out.
         """
         (method,) = route.methods - {"HEAD"}
         names = re.findall(r"{(\w+)(?::\w+)?}", route.path)
@@ -91,19 +88,18 @@ class Requests:
         body = re.search(r'"application/json": {.*?/schemas/([\w-]+)', json.dumps(operation.get("requestBody", {})))
         if body:
             taken = self._schemas["components"]["schemas"][body[1]]["properties"]
-        elif operation or not _reads_undeclared_fields(inspect.getmodule(route.endpoint)):
+        elif operation or not _reads_undeclared_fields(route.endpoint):
             taken = set(_declared(route.dependant))
         else:
-            taken = () if names and method == "GET" else None
+            taken = None
         known = self._values | {"number": self._numbers_of.get(route.path.removeprefix("/v1").split("/")[1], [1, 2])}
         paths = list(itertools.product(*(known.get(name, ["x"]) for name in names)))
-        count = len(IDS) if depth == "all" else _FEW
-        step = 1 if depth == "all" else min(len(paths), count)
+        step = 1 if count in (0, len(IDS)) else min(len(paths), count)
         # The offset pairs the caller's own ids in a path with the victim's ids in the fields.
         for number, values in enumerate(paths, -1):
             quoted = {name: quote(str(each), safe="") for name, each in zip(names, values, strict=True)}
             path = route.path_format.format(**quoted)
-            variants = [] if depth == "paths" else self._variants(range(number % step, count, step))
+            variants = self._variants(range(number % step, count, step)) if count else []
             own = ({name: it for name, it in each.items() if taken is None or name in taken} for each in variants)
             for text, fields in {json.dumps(each): each for each in ({}, *own)}.items():
                 if body:

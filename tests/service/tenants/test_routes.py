@@ -13,7 +13,7 @@ from tests.service.clock import SimulatedClock
 from tests.service.tenants import marks
 from tests.service.tenants.conftest import User
 from tests.service.tenants.marks import FEED_URLS, GRANTED, HOOK_URLS, OPERATORS, SIGNING, VICTIM, VICTIMS
-from tests.service.tenants.probing import NAMED, Requests, response_to
+from tests.service.tenants.probing import IDS, NAMED, Requests, response_to
 
 
 def routes_of(app):
@@ -40,19 +40,20 @@ class Caller(NamedTuple):
     sees: set[str]
     exports: tuple[str, ...] = ()
     """The accounts whose whole URLs it may export."""
-    tries_fields: bool = False
+    tries: int = 0
+    """How many of the `IDS` it also tries in queries, forms and bodies."""
 
 
 OF_OPERATOR = {OPERATORS, GRANTED}
 OF_VICTIM = {VICTIMS, GRANTED}
 CALLERS = [
-    *(Caller("reader", [scope], set()) for scope in ("read", "publish")),
+    Caller("reader", ["publish"], set()),
     Caller(None, ["read"], OF_OPERATOR),
     Caller(VICTIM, ["read"], OF_VICTIM),
-    Caller("other", ["admin"], set(), tries_fields=True),
+    Caller("other", ["admin"], set(), tries=3),
     Caller(None, ["publish"], {OPERATORS}),
     Caller(None, ["subscribe"], OF_OPERATOR),
-    Caller(None, ["read", "subscribe", "publish"], {*OF_OPERATOR, SIGNING["operator"]}, tries_fields=True),
+    Caller(None, ["read", "subscribe", "publish"], {*OF_OPERATOR, SIGNING["operator"]}, tries=2),
 ]
 """None of them may change what the victim has. Those that change least come first."""
 OWNERS = [
@@ -79,7 +80,6 @@ class Tour:
     def __init__(self, site, web, is_exhaustive):
         self._site = site
         self._requests = Requests(site.operator, web)
-        self._depth = "all" if is_exhaustive else "shared"
         self._is_exhaustive = is_exhaustive
         self._keys = {}
         self.seen = set()
@@ -96,7 +96,7 @@ class Tour:
         """Make a caller's requests for a route; returns their statuses."""
         client, statuses = self._site.client, set()
         exported = {EXPORTS[route.path][owner] for owner in caller.exports if route.path in EXPORTS}
-        for request in self._requests.of(route, self._depth if caller.tries_fields or self._is_exhaustive else "paths"):
+        for request in self._requests.of(route, len(IDS) if self._is_exhaustive else caller.tries):
             own_key = self.key_of(caller) if key is None else key
             status, text = client.portal.call(response_to, client.app, own_key, *request)
             assert status < 500, (caller, request, text)

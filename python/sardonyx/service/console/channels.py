@@ -17,6 +17,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.channels import known
 from sardonyx.service.connectors.apprise.fields import ChannelFields, fields_of
 from sardonyx.service.console.rendering import Pages, place, route_class
+from sardonyx.service.contracts.transports import ALL_TENANTS
 
 __all__ = ["router"]
 
@@ -27,7 +28,6 @@ _SHOWN = {
 }
 _OAUTH_SHOWN = ("token_url", "client_id", "scope")
 _SECRET = {"mail": "password", "push": "token", "chat": "url"}
-_ALL_TENANTS = "*"
 _MAY_HOLD_SECRET = re.compile(r"@|\?|://.*/.")
 """In the field of a server: a whole URL was pasted there."""
 
@@ -63,12 +63,12 @@ def _fields(form: Form) -> ChannelFields:
         values["oauth"] = {name: form.get(name, "") for name in _OAUTH_SHOWN} | {"client_secret": secret}
         secret = None
     return fields_of(
-        {**values, "kind": kind, _SECRET[kind]: secret, "tenants": None if _ALL_TENANTS in tenants else tenants}
+        {**values, "kind": kind, _SECRET[kind]: secret, "tenants": None if ALL_TENANTS in tenants else tenants}
     )
 
 
 def _form_of(fields: ChannelFields) -> Form:
-    tenants = _ALL_TENANTS if fields.tenants is None else " ".join(fields.tenants)
+    tenants = ALL_TENANTS if fields.tenants is None else " ".join(fields.tenants)
     values = fields.model_dump()
     values |= values.pop("oauth", None) or {}
     return {name: str(value or "") for name, value in values.items()} | {"tenants": tenants}

@@ -36,7 +36,13 @@ class Shared:
     store: Store
     clock: Clock
     intake: Intake
+    service_id: str = field(init=False)
+    """Tells the service from others on one message broker. A standby has the same id."""
     _pools: dict[object, Any] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        """Read the id once, since sources ask for it on the event loop."""
+        self.service_id = self.store.identity[:12]
 
     def pool(self, make: Callable[[ServiceSettings], _T]) -> _T:
         """The one object of a class that the sources of a connector share. It needs a method `aclose`."""
@@ -44,11 +50,6 @@ class Shared:
             self._pools[make] = make(self.settings)
         pool: _T = self._pools[make]
         return pool
-
-    @property
-    def service_id(self) -> str:
-        """Tells the service from others on one message broker. A standby has the same id."""
-        return self.store.identity[:12]
 
     async def aclose(self) -> None:
         """Close the pools."""
