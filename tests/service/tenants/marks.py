@@ -16,6 +16,8 @@ OPERATORS = "0perators"
 """In all that the operator owns, and in the stream that no tenant reads."""
 GRANTED = "gr4nted"
 """In the stream that only the operator and `VICTIM` read."""
+REMOVED = "c4rdnumber"
+"""In the field of a document of that stream which a transformation removes."""
 PASSWORD = "passw0rd"
 """In the credentials that nobody is shown again."""
 HOOK_URLS = {"operator": "h00kofoperator", "victim": "h00kofvictim"}
@@ -24,7 +26,7 @@ FEED_URLS = {"operator": "f33dofoperator", "victim": "f33dofvictim"}
 """In the path and the query of each account's feeds."""
 SIGNING = {"operator": "s1gnsofoperator0", "victim": "s1gnsofvictim000"}
 """In the secret that signs each account's webhooks."""
-ALL = {VICTIMS, OPERATORS, GRANTED, PASSWORD, *HOOK_URLS.values(), *FEED_URLS.values(), *SIGNING.values()}
+ALL = {VICTIMS, OPERATORS, GRANTED, REMOVED, PASSWORD, *HOOK_URLS.values(), *FEED_URLS.values(), *SIGNING.values()}
 
 VICTIM = f"{VICTIMS}-corp"
 PRIVATE = f"{GRANTED}-stream"
@@ -160,6 +162,8 @@ def furnish(site, web):
     victim.subscribe(f"{VICTIMS}-suspended", "/*", stream="shop")
     victim.subscribe(f"{VICTIMS}-paused", "/*", stream="shop", paused=True)
     victim.ok("PATCH", "/v1/subscriptions/mine", {"display_name": f"{VICTIMS} name"})
+    victim.ok("PUT", "/v1/endpoints/partner", {"url": f"{web.url}/partner/"})
+    victim.subscribe("redacted", "sx:without(/*, //card)", stream=PRIVATE, language="xquery", endpoint="partner")
     operator.subscribe(f"{OPERATORS}-all", "/*", endpoint="hook")
     operator.subscribe("absent", JOIN.replace("FOLLOWED", "NOT FOLLOWED"), stream="news", language="xscl")
     channel = {"kind": "push", "server": web.url, "token": PASSWORD, "tenants": []}
@@ -174,7 +178,7 @@ def furnish(site, web):
     for source in operator.get("/v1/sources"):
         if source["every_seconds"]:
             operator.ok("POST", f"/v1/sources/{source['id']}/check")
-    operator.publish(PRIVATE, f"{GRANTED}-1", f"<{GRANTED}><order><sku>K</sku></order></{GRANTED}>")
+    operator.publish(PRIVATE, f"{GRANTED}-1", f"<{GRANTED}><order><card>{REMOVED}</card></order></{GRANTED}>")
     operator.publish("internal", f"{OPERATORS}-1", f"<a>{OPERATORS}</a>")
     victim.publish("shop", "o1", "<order><sku>K</sku></order>")
     victim.publish("shop", "s1", "<ship><sku>K</sku></ship>")
@@ -185,6 +189,7 @@ def furnish(site, web):
     site.client.portal.call(site.service.clock.move, timedelta(hours=2))
     site.client.portal.call(site.service.report_conditions)
     until(lambda: not any(user.get("/v1/endpoints/hook")["waiting"] for user in (operator, victim, reader)))
+    until(lambda: any(account == "partner" and GRANTED in body for account, body in web.received))
     for user in (operator, victim):
         user.ok("POST", "/v1/endpoints/moved/pause")
     assert victim.told(f"{VICTIMS}-pairs")

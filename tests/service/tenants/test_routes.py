@@ -12,7 +12,7 @@ from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
 from tests.service.clock import SimulatedClock
 from tests.service.tenants import marks
 from tests.service.tenants.conftest import User
-from tests.service.tenants.marks import FEED_URLS, GRANTED, HOOK_URLS, OPERATORS, SIGNING, VICTIM, VICTIMS
+from tests.service.tenants.marks import FEED_URLS, GRANTED, HOOK_URLS, OPERATORS, REMOVED, SIGNING, VICTIM, VICTIMS
 from tests.service.tenants.probing import IDS, NAMED, Requests, response_to
 
 
@@ -44,8 +44,8 @@ class Caller(NamedTuple):
     """How many of the `IDS` it also tries in queries, forms and bodies."""
 
 
-OF_OPERATOR = {OPERATORS, GRANTED}
-OF_VICTIM = {VICTIMS, GRANTED}
+OF_OPERATOR = {OPERATORS, GRANTED, REMOVED}
+OF_VICTIM = {VICTIMS, GRANTED, REMOVED}
 CALLERS = [
     Caller("reader", ["publish"], set()),
     Caller(None, ["read"], OF_OPERATOR),
@@ -62,7 +62,13 @@ OWNERS = [
     Caller(None, ["admin"], {*OF_OPERATOR, *OF_VICTIM, *SIGNING.values()}, ("operator", "victim")),
 ]
 EXPORTS = {"/v1/endpoints.jsonl": HOOK_URLS, "/v1/sources.opml": FEED_URLS}
-RECEIVERS = {"operator": OF_OPERATOR, "victim": OF_VICTIM, "reader": set(), "caller": OF_OPERATOR}
+RECEIVERS = {
+    "operator": OF_OPERATOR,
+    "victim": OF_VICTIM,
+    "partner": OF_VICTIM - {REMOVED},
+    "reader": set(),
+    "caller": OF_OPERATOR,
+}
 """The marks that the webhooks and channels of each account may get."""
 
 
@@ -156,14 +162,15 @@ def test_no_mark_appears_where_it_was_not_granted(site, is_exhaustive, refusing_
         site.start(SimulatedClock(), **marks.settings(web, refusing_address))
         victim = marks.furnish(site, web)
         site.tenant("other", ["shop", "news"], publish_streams=["own"], feeds=1)
-        feed_key = victim.ok("POST", "/v1/feeds", {"subscription_id": "mine"})["url"].rpartition("key=")[2]
+        feed_key = victim.ok("POST", "/v1/feeds", {"subscription_id": "redacted"})["url"].rpartition("key=")[2]
         tour = Tour(site, web, is_exhaustive)
         routes = sorted(
             site.client.app.router.routes, key=lambda route: (is_removal(route), "GET" not in route.methods)
         )
 
         tour.visit(Caller(None, [], set()), routes, key="")
-        tour.visit(Caller(VICTIM, [], {VICTIMS}), routes, key=feed_key)
+        tour.visit(Caller(VICTIM, [], OF_VICTIM - {REMOVED}), routes, key=feed_key)
+        assert marks_in(User(site, feed_key).get("/v1/feed.atom?subscription_id=redacted")) - {VICTIMS} == {GRANTED}
         for caller in OWNERS:  # while all marks are still there
             tour.visit(caller, [route for route in routes if "GET" in route.methods])
         assert tour.seen == marks.ALL - {marks.PASSWORD}
