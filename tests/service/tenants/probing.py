@@ -93,6 +93,8 @@ class Requests:
         else:
             taken = None
         known = self._values | {"number": self._numbers_of.get(route.path.removeprefix("/v1").split("/")[1], [1, 2])}
+        if method == "PUT":  # the stream's readers would get the mark in the id
+            del known["document_id"]
         paths = list(itertools.product(*(known.get(name, ["x"]) for name in names)))
         step = 1 if count in (0, len(IDS)) else min(len(paths), count)
         # The offset pairs the caller's own ids in a path with the victim's ids in the fields.
