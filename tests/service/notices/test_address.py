@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.shown_urls import shown_url
 from tests.service.channels.conftest import listener, mailbox
 from tests.service.clock import SimulatedClock
 from tests.service.tenants.conftest import site
@@ -91,7 +92,7 @@ def test_a_new_address_takes_no_alert_with_it_and_overwrites_no_endpoint(site, m
 
 def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
     settings = {
-        "channels": {"mail": {"url": mailbox.url(), "tenants": ["acme"]}},
+        "channels": {"mail": {"url": mailbox.url(), "tenants": ["*"]}},
         "notices": {"channel": "mail", "recipient": "ops@example.org"},
     }
     operator = site.start(clock := SimulatedClock(), **settings)
@@ -111,11 +112,11 @@ def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
     assert [each["title"] for each in acme.get("/v1/notices/conditions")] == [heading]
     assert "<b>{0}" not in mailbox.mails[1].html + acme.get("/notices")
     assert "@acme:" not in mailbox.mails[1].text
-    assert mailbox.mails[1].text.count(feed) == 1
+    assert mailbox.mails[1].text.count(shown_url(feed)) == 1
     assert "Check its address" in mailbox.mails[1].text
-    assert "private.rss" in acme.get("/notices")
+    assert shown_url(feed) in acme.get("/notices")
     for user in (other, operator):
-        assert "private.rss" not in user.get("/notices")
+        assert shown_url(feed) not in user.get("/notices")
         assert user.get("/v1/notices/conditions") == user.get("/v1/documents?stream=notices") == []
     assert operator.told("all notices") == []
     operator.ok("DELETE", "/v1/tenants/acme")

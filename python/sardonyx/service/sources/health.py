@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from sardonyx.inputs.feeds.links import mask_tokens
 from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.sources import SourceError
 from sardonyx.service.notices.conditions import Reporter
@@ -42,7 +43,7 @@ class Health:
     """
 
     def __init__(self, name: str, stream: str, clock: Clock, reporter: Reporter, *, is_pushed: bool) -> None:
-        self.name = f"{name} (stream {stream})" if stream else name
+        self.name = shown_url(name) + (f" (stream {stream})" if stream else "")
         self.failures = 0
         """Failures in a row."""
         self.duplicates = 0
@@ -58,7 +59,7 @@ class Health:
         self.is_answering = False
         """Whether it has brought documents, or ended a poll well, since its last error."""
         self.warnings: tuple[str, ...] = ()
-        """Those of the latest batch."""
+        """The warnings of the latest batch."""
         self.started_at = clock.now()
         self._read_at: datetime | None = None
         """As `caught_up_at`, but it outlasts a failure."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from urllib.parse import urljoin
 
 from sardonyx._core import is_json
 from sardonyx.errors import DocumentError
@@ -16,9 +15,11 @@ from sardonyx.inputs.feeds import Entry, read_feed
 from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
 from sardonyx.inputs.json_records import JSON_IS_OFF
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.shown_urls import shown_url
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint, has_stated_id, shortened, was_wrapped
+from sardonyx.publishing.identity import has_stated_id, shortened, was_wrapped
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.sources.context import Context
@@ -155,7 +156,7 @@ class ContentsReader:
         return contents
 
     def _numbered(self, key: str, document: Document, counts: Counter[str]) -> tuple[str, Document]:
-        """The key and the document, which differ from those of equal events that came earlier in the response."""
+        """The key and the document, numbered if equal events came earlier in the response."""
         if has_stated_id(document) or not self._intake.has_events(self._stream):
             return key, document
         counts[key] += 1
@@ -194,5 +195,5 @@ def is_served_as_page(response: Response) -> bool:
 def _web_page(response: Response) -> FetchError:
     with suppress(ValueError):
         for link, _ in advertised_feeds(response.payload.decode(errors="replace")):
-            return FetchError(f"{response.url} is a web page; its feed is {urljoin(response.url, link)}")
-    return FetchError(f"{response.url} is a web page, not a feed")
+            return FetchError(f"{shown_url(response.url)} is a web page; it names its feed as {link}")
+    return FetchError(f"{shown_url(response.url)} is a web page, not a feed")

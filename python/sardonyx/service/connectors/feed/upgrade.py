@@ -17,8 +17,10 @@ from sardonyx.inputs.encoding import declared_encoding
 from sardonyx.inputs.feeds.entries import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
+from sardonyx.inputs.shown_urls import shown_url
+from sardonyx.inputs.trimmed import fingerprint
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import fingerprint, shortened
+from sardonyx.publishing.identity import shortened
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FetchError, Response
@@ -70,7 +72,7 @@ def warn_of_old_prefixes(context: Context, entry: Entry, profile: Profile) -> No
         _logger.warning(
             "the feed %s is in the namespace %s, which subscriptions such as %r do not bind to the prefix %s, so they "
             "miss its entries; add it to their namespaces, or register filters again without namespaces",
-            memory.source_id, uri, name, profile.name,
+            shown_url(memory.source_id), uri, name, profile.name,
         )  # fmt: skip
 
 
