@@ -25,14 +25,16 @@ from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.system.storage import Folder
 
-__all__ = ["COLUMN_OPTIONS", "FORMAT", "RECORD", "Checkpoint", "CheckpointPlace"]
+__all__ = ["COLUMN_OPTIONS", "FORMAT", "PLAIN_POSITIONS", "RECORD", "Checkpoint", "CheckpointPlace"]
 
 FORMAT = 1
 """The format of all `sardonyx-*` files of a checkpoint. Each format has its steps in `upgrade.py`."""
 RECORD = "sardonyx-stream.json"
 """`format`: see `FORMAT`. `query_id`: Spark's id of the query. `joins_from`: the batch since which joins have run, null
 if they are off. `joins_on`: where they run. `with_kind`, `with_uncertainty`: see `Checkpoint.keep_columns`.
-`stream_id`: see `Checkpoint.stream_id`. Before the first batch only `created_ms`, see `Checkpoint.mark_new`."""
+`stream_id` and `has_plain_positions`: see these properties of `Checkpoint`. Before the first batch only `created_ms`,
+see `Checkpoint.mark_new`."""
+PLAIN_POSITIONS = "has_plain_positions"
 COLUMN_OPTIONS = ("with_kind", "with_uncertainty")
 """Whether the rows of joins have `kind` and `due`, and whether they have `uncertainty`."""
 _WRITTEN = "sardonyx-written.json"
@@ -72,6 +74,11 @@ class Checkpoint:
     def stream_id(self) -> str | None:
         """The id by which a sink recognises this stream; `None` before its first start."""
         return self._recorded().get("stream_id") or self.logs.query_id()
+
+    @property
+    def has_plain_positions(self) -> bool:
+        """Whether the notification ids of Kafka's records ignore their times and values."""
+        return bool(self._recorded().get(PLAIN_POSITIONS))
 
     def renew_id(self) -> None:
         """Become a new stream for sinks."""
@@ -146,7 +153,7 @@ class Checkpoint:
         if joins_from is None or loss is not None:
             joins_from = batch_id
         ids = {"query_id": query_id, "stream_id": self.stream_id, "joins_on": self.joins_on}
-        ids |= {name: value for name, value in self._recorded().items() if name in COLUMN_OPTIONS}
+        ids |= {name: value for name, value in self._recorded().items() if name in (*COLUMN_OPTIONS, PLAIN_POSITIONS)}
         self._record({**ids, "joins_from": joins_from if self._joins else None})
         self._entered = {query_id}
 

@@ -45,6 +45,8 @@ class MicroBatch:
     """When it was pinned."""
     started: float
     """When it began, by `time.monotonic`."""
+    has_plain_positions: bool = False
+    """As `Checkpoint.has_plain_positions`."""
 
 
 class BatchHandler(ABC):
