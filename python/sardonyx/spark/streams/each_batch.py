@@ -219,7 +219,8 @@ class EachBatch:
         with self._joins.run(begun, matcher.index, matcher._population.areas, matcher._ids.rule, is_skipped) as joined:
             if joined is not None:
                 arrival_us = pinned_arrival(self.checkpoint.folder, batch_id)
-                current = MicroBatch(batch_id, batch, joined, matcher, arrival_us, started)
+                has_plain_positions = self.checkpoint.has_plain_positions
+                current = MicroBatch(batch_id, batch, joined, matcher, arrival_us, started, has_plain_positions)
                 matched = self._handler.match(current)
                 self._handler.write(matched, current)
         self._clean(batch_id)
