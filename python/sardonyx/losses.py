@@ -25,7 +25,6 @@ _LOSSES = {
     "refused": "subscriptions that were refused",
     "never_matching": "warnings about subscriptions that can never match",
     "left_out": "warnings about files or tables of subscriptions",
-    "switched_off": "warnings about switches of subscriptions",
     "restarted": "warnings about joins that lost their state",
     "doubtful": "warnings about queries that may mislead or be slow",
     "unreadable": "documents that could not be read",

@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Self
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import from_core
@@ -20,8 +21,7 @@ from sardonyx.subscriptions import tabular, typography
 from sardonyx.subscriptions.cautions import Cautions, caution
 from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.hints import add_hints
-from sardonyx.subscriptions.switches import SwitchWarning
-from sardonyx.subscriptions.tabular import SubscriptionBatch
+from sardonyx.subscriptions.tabular import PAUSED, SubscriptionBatch
 
 __all__ = ["register_batches", "register_one"]
 
@@ -75,6 +75,48 @@ class _MergeOnce:
             self._index.end_postponing(wait=error_type is None)
 
 
+class _SwitchedOff:
+    """Unregisters the ids that the rows of one registration switch off. Of several rows of an id, the last counts."""
+
+    def __init__(self, index: _core.Index) -> None:
+        self._index = index
+        self.rows = 0
+        self.ids: dict[str, None] = {}
+        """The ids whose last row so far is off."""
+        self.parts: list[Registered] = []
+        """All rows so far, including the rows that are off."""
+
+    @staticmethod
+    def rows_on(batch: SubscriptionBatch) -> pa.Array | None:
+        """The rows to register; None if the batch has no switch. The core refuses a row without an id."""
+        if PAUSED not in batch.table.column_names:
+            return None
+        is_off = pc.and_(batch.table[PAUSED], pc.not_equal(_ids(batch), "")).fill_null(False)
+        return pc.indices_nonzero(pc.invert(is_off).combine_chunks())
+
+    def apply(self, batch: SubscriptionBatch, rows_on: pa.Array | None, refused: frozenset[int]) -> None:
+        """Call it after the `rows_on` of a batch are registered. `refused` has positions among these rows."""
+        if not batch.table.num_rows:
+            return
+        if rows_on is not None:
+            refused = frozenset(rows_on[row].as_py() for row in refused)
+            self.rows += batch.table.num_rows - len(rows_on)
+        self.parts.append(Registered(_ids(batch), refused, batch.locate))
+        if not self.rows:
+            return
+        on = range(batch.table.num_rows) if rows_on is None else set(rows_on.to_pylist())
+        is_on = {name: row in on for row, name in enumerate(_ids(batch).to_pylist()) if row not in refused}
+        for name in self.ids.keys() & is_on.keys():
+            del self.ids[name]
+        if off := [name for name in is_on if not is_on[name]]:
+            self.ids |= dict.fromkeys(off)
+            self._index.unregister(off)
+
+
+def _ids(batch: SubscriptionBatch) -> pa.ChunkedArray:
+    return batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
+
+
 def register_batches(
     index: _core.Index,
     batches: Iterable[SubscriptionBatch],
@@ -104,10 +146,12 @@ def register_batches(
     cautions = Cautions()
     parts: list[Registered] = []
     size, generation = len(index), index.generation
+    switched_off = _SwitchedOff(index)
     with _MergeOnce(index) as merges:
-        for batch in batches:
-            for warning in batch.warnings:
-                note("switched_off" if isinstance(warning, SwitchWarning) else "left_out", [warning])
+        for given in batches:
+            rows_on = switched_off.rows_on(given)
+            batch = given if rows_on is None else tabular.taking(given, rows_on)
+            note("left_out", batch.warnings)
             letters = list(batch.refused)
             refused = []
             if batch.table.num_rows:
@@ -117,7 +161,7 @@ def register_batches(
                     before.pop(name or "", None)
                 note("restarted", restart_warnings(index, before))
             if accepted := batch.table.num_rows - len(refused):
-                ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
+                ids = _ids(batch)
                 parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
                 registered += accepted
                 note("doubtful", tabular.look_alikes(batch, parts[-1].refused))
@@ -135,20 +179,23 @@ def register_batches(
                 error = from_core(fields["kind"], {**fields, "subscription_id": name})
                 letters.append(tabular.rejection(batch, row, error))
             rejected.extend(letters)
-            handled += batch.table.num_rows + len(batch.refused)
+            switched_off.apply(given, rows_on, frozenset(row for row, _name, _fields in refused))
+            handled += given.table.num_rows + len(batch.refused)
             if on_progress is not None:
                 on_progress(handled)
     # Looking for repeated ids would add a tenth to the time. There are none where the population grew by all that
     # was accepted and nobody else changed it meanwhile: then there is one new generation for each batch.
-    if len(index) - size != registered or index.generation - generation != len(parts):
-        repeated = replaced(parts)
-        registered -= len(repeated)
+    if switched_off.rows or len(index) - size != registered or index.generation - generation != len(parts):
+        repeated = replaced(switched_off.parts)
+        registered += switched_off.rows - len(repeated) - len(switched_off.ids)
         rejected.extend(repeated)
     if hopeless > _NEVER_MATCHING_TOLD:
         note("never_matching", [f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match"])
     cautions.add_unindexed(index, parts)
     note("doubtful", cautions.warnings())
     duration = timedelta(seconds=time.perf_counter() - started)
-    report = RegisterReport(registered, tuple(rejected), duration, index.generation, tuple(warnings))
+    report = RegisterReport(
+        registered, tuple(rejected), duration, index.generation, tuple(warnings), tuple(switched_off.ids)
+    )
     losses.register_report(report, by_kind)
     return report

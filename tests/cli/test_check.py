@@ -82,11 +82,11 @@ def test_ignored_columns_are_a_note() -> None:
     Path("q.csv").write_text("id,query,owner,enabled,description\n1,/a,sales,yes,\n")
     result = check("q.csv", "--json")
     assert (result.stdout, result.exit_code) == ("", codes.FOUND)
-    assert result.stderr == "note: q.csv:1: these columns are ignored: 'owner', 'enabled'\n"
-    Path("q.csv").write_text("id,query,enabled\n1,/a,no\n")
-    note, warning = check("q.csv").stderr.splitlines()
-    assert note == "note: q.csv:1: these columns are ignored: 'enabled'"
-    assert warning.startswith("warning: q.csv: the column 'enabled' is ignored")
+    assert result.stderr == "note: q.csv:1: these columns are ignored: 'owner'\n"
+    Path("q.csv").write_text("id,query,enabled,once_per\n1,/a,no,\n2,/a,yes,@id\n")
+    result = check("q.csv")
+    assert (result.stdout, result.exit_code) == ("1 subscription can be registered, 0 refused\n", codes.FOUND)
+    assert result.stderr == "note: q.csv:3: only the service takes subscriptions with once_per\n"
 
 
 def test_titles_notes_and_documentation_are_no_warnings() -> None:

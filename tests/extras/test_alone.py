@@ -4,13 +4,15 @@ import json
 import shutil
 import time
 import tomllib
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import httpx2
 import openpyxl
+import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from asn1crypto.cms import ContentInfo
+from pyiceberg.catalog.sql import SqlCatalog
 from pypdf import PdfWriter
 
 from tests.support.environments import Environment, packed_wheel
@@ -114,6 +116,22 @@ def test_a_workbook(alone):
     workbook.active.append(["big", QUERY])
     workbook.save(alone.folder / "s.xlsx")
     assert "big" in alone.sardonyx("match -s s.xlsx in")
+
+
+@extras("delta")
+def test_a_delta_table(alone):
+    alone.python("import deltalake, pyarrow.csv; deltalake.write_deltalake('rules', pyarrow.csv.read_csv('s.csv'))")
+    assert "big" in alone.sardonyx("match -s rules in")
+
+
+@extras("iceberg")
+def test_an_iceberg_table(alone):
+    rows = pa.table({"subscription_id": ["big"], "query": [QUERY]})
+    with closing(SqlCatalog("lake", uri="sqlite://", warehouse=alone.folder.as_uri())) as catalog:
+        catalog.create_namespace("shop")
+        table = catalog.create_table("shop.rules", rows.schema)
+        table.append(rows)
+    assert "big" in alone.sardonyx(f"match -s {table.metadata_location.removeprefix('file://')} in")
 
 
 @extras("dtd", "workloads")

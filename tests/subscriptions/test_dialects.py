@@ -164,14 +164,13 @@ def test_exact_column_names_win(tmp_path: Path) -> None:
         assert Broker.open(path).match(DOCUMENT) == ["1"]
 
 
-def test_columns_that_releases_ignored_stay_the_users_own(tmp_path: Path) -> None:
-    own = {"Stream": ["Rhine"], "Language": ["German"]}
+def test_beside_a_field_another_spelling_is_the_users_own(tmp_path: Path) -> None:
+    own = {"Stream": ["Rhine"], "stream": ["trips"]}
     pyarrow.parquet.write_table(pa.table({"id": [" 1"], "query": ["/trip"], **own}), tmp_path / "s.parquet")
-    write(tmp_path / "s.csv", "id,query,Stream,LANGUAGE, note\n 1,/trip,Rhine,German, x\n")
+    write(tmp_path / "s.csv", "id,query,Stream,stream, note\n 1,/trip,Rhine,trips, x\n")
     for name in ("s.csv", "s.parquet"):
-        broker, report = open_broker(tmp_path / name)
-        assert broker.match(DOCUMENT) == [" 1"]
-        assert "'Stream' is ignored; rename it to 'stream'" in report.warnings[0]
+        broker, _ = open_broker(tmp_path / name)
+        assert broker[" 1"].stream == "trips"
     for text in ("ID,Query,Stream\n1,/a,s", "id;query;Stream\n1;/a;s", "id,query,Stream,Language\n1,/a,s,XPath"):
         assert Broker.open(write(tmp_path / "s.csv", text))["1"].stream == "s"
 

@@ -70,8 +70,8 @@ def test_what_a_saved_index_loses_is_counted(tmp_path: Path) -> None:
     base = Broker()
     base.register_many([("1", "/a"), ("2", "/a"), ("3", "/a")])
     base.save(tmp_path / "base.sdx")
-    (tmp_path / "more.txt").write_text("/b\n/b\n\n/b\n")
-    broker, report = open_broker([tmp_path / "more.txt", tmp_path / "base.sdx"])
+    (tmp_path / "more.csv").write_text("id,query\n1,/b\n2,/b\n4,/b\n")
+    broker, report = open_broker([tmp_path / "more.csv", tmp_path / "base.sdx"])
     assert (len(broker), report.refused) == (4, ())
     assert report.warnings == (
         f"{tmp_path / 'base.sdx'}: 2 of its 3 subscriptions are replaced by others of the same id",

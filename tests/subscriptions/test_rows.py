@@ -134,8 +134,7 @@ def test_a_dict_may_have_further_keys(caplog):
     [
         ("languge", "language"),
         ("namespace", "namespaces"),
-        ("notifyEmpty", "notify_empty"),
-        *((key, "stream") for key in ("Stream", "steam", "straem", "streem")),
+        *((key, "stream") for key in ("Steam", "steam", "straem", "streem")),
     ],
 )
 def test_a_key_that_looks_like_a_misspelt_field_is_refused(key, meant):
@@ -149,8 +148,6 @@ def test_a_key_that_looks_like_a_misspelt_field_is_refused(key, meant):
         ("lang", "XQuery", "the subscription '1' is read as xpath and not as XQuery"),
         ("dialect", "xpath3", "the subscription '1' is read as xpath and not as xpath3"),
         ("endpoint", "sales", "it does not affect the notifications of subscriptions such as '1'"),
-        ("area", {"type": "Point"}, "it does not affect the notifications of subscriptions such as '1'"),
-        ("oncePer", "/a/@id", "it does not affect the notifications of subscriptions such as '1'"),
     ],
 )
 def test_an_ignored_value_that_would_change_notifications_gets_one_warning(key, value, effect, caplog):
@@ -169,10 +166,9 @@ def test_a_language_in_another_column_is_silent_beside_the_field():
 
 
 @pytest.mark.parametrize("enabled", [0, 1])
-def test_a_switch_that_is_read_as_a_flag_gets_a_warning(sqlite, enabled):
+def test_a_switch_is_not_read_as_the_flag_at_its_position(sqlite, enabled):
     cursor = sqlite.execute(f"SELECT 1 AS rule_id, '/a' AS query, NULL, NULL, NULL, {enabled} AS enabled")
-    (warning,) = Broker().register_many(cursor).warnings
-    assert warning.startswith("the column 'enabled' is read as ignore_namespaces, because of its position")
+    assert subscriptions_of(Broker.open(cursor)) == [Subscription("1", "/a")] * enabled
 
 
 def test_every_field_is_read_by_name_and_by_position():

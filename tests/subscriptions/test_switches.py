@@ -1,4 +1,4 @@
-"""An ignored column that switches subscriptions off gets one warning, in every reader."""
+"""Switches, other spellings of fields, `area` and `once_per` mean the same in every reader."""
 
 import csv
 import json
@@ -10,7 +10,8 @@ import pyarrow.parquet
 import pytest
 import yaml
 
-from sardonyx import Broker, BrokerSettings
+from sardonyx import Broker, BrokerSettings, Document
+from sardonyx.relational import Matcher
 from sardonyx.store import Store
 from tests.support.workbooks import workbook
 
@@ -73,33 +74,70 @@ def source_with(request, tmp_path):
         ("status", ["active", "Paused", "disabled"]),
     ],
 )
-def test_a_switch_that_is_off_gets_one_warning(source_with, column, values, caplog):
-    broker = Broker.open(source_with(column, values), settings=BrokerSettings(register_rows=2))
-    assert broker.match("<order/>") == sorted(IDS)
-    (message,) = caplog.messages
-    assert message.endswith(
-        f"the column {column!r} is ignored, so the subscriptions that it switches off still match: 2, such as "
-        "'retired'. Leave them out, or rename the column if it is no switch"
-    )
+def test_a_switch_that_is_off_unregisters(source_with, column, values, caplog):
+    broker = Broker(BrokerSettings(register_rows=2), namespaces={"s": "urn:shop"})
+    broker.register("retired", "/order")
+    report = broker.register_many(source_with(column, values))
+    assert broker.match("<order/>") == ["current"]
+    assert (report.registered, report.switched_off) == (1, ("retired", "old"))
+    assert (report.refused, report.warnings, caplog.messages) == ((), (), [])
 
 
-@pytest.mark.parametrize(
-    ("column", "values"),
-    [("enabled", [True, None, True]), ("paused", ["no", None, "false"]), ("state", ["x", None, "NO"])],
-)
+@pytest.mark.parametrize(("column", "values"), [("paused", ["no", None, "false"]), ("state", ["x", None, "NO"])])
 def test_a_switch_that_is_never_off_is_silent(source_with, column, values, caplog):
     broker = Broker()
     report = broker.register_many(source_with(column, values))
     assert (report.registered, report.warnings, caplog.messages) == (3, (), [])
 
 
-def test_another_warning_does_not_hide_the_switch(caplog):
-    table = pa.table({"id": [1], "query": ["/order"], "Stream": ["Rhine"], "enabled": [False]})
-    with Store() as store:
-        for target in (Broker(), store):
-            caplog.clear()
-            assert len(target.register_many(table).warnings) == 2
-            assert sum("switches off still match: 1, such as '1'" in message for message in caplog.messages) == 1
+def test_an_unclear_switch_refuses_its_row(source_with):
+    broker = Broker()
+    report = broker.register_many(source_with("enabled", ["yes", "soon", None]))
+    assert list(broker) == ["current"]
+    assert [(letter.subscription_id, letter.message) for letter in report.refused] == [
+        ("retired", "enabled is 'soon'; it must be true or false"),
+        ("old", "enabled is empty; it must be true or false"),
+    ]
+
+
+def test_a_field_is_read_in_any_case(source_with):
+    broker = Broker.open(source_with("Stream", ["acme", "bolt", "acme"]))
+    assert broker.match(Document("1", "<order/>", "bolt")) == ["retired"]
+
+
+@pytest.mark.parametrize(("column", "field"), [("Area", "area"), ("oncePer", "once_per")])
+def test_a_field_that_only_the_service_applies_refuses_its_row(source_with, column, field):
+    broker = Broker()
+    report = broker.register_many(source_with(column, [None, "//place", ""]))
+    (letter,) = report.refused
+    assert (sorted(broker), report.warnings, letter.subscription_id) == (["current", "old"], (), "retired")
+    assert letter.message.startswith(f"only the service applies {field}")
+
+
+def test_any_switch_turns_a_row_off_and_a_row_may_lack_one():
+    rows = [{"id": "a"}, {"id": "b", "enabled": True, "paused": True}, {"id": "c", "enabled": 1, "status": "new"}]
+    assert sorted(Broker.open([row | {"query": "/order"} for row in rows])) == ["a", "c"]
+
+
+@pytest.mark.parametrize("register_rows", [1, 10])
+def test_the_last_row_of_an_id_counts(register_rows):
+    table = pa.table({"id": list("aabbc"), "query": [*["/a"] * 4, "/["], "enabled": [True, False, False, True, False]})
+    broker = Broker(BrokerSettings(register_rows=register_rows))
+    report = broker.register_many(table)
+    assert (list(broker), report.registered, report.switched_off) == (["b"], 1, ("a", "c"))
+    assert [(letter.subscription_id, letter.kind) for letter in report.refused] == [
+        ("a", "duplicate_id"),
+        ("b", "duplicate_id"),
+    ]
+
+
+def test_a_store_pauses_and_resumes(caplog):
+    with Store() as store, closing(Matcher(store)) as matcher:
+        for enabled, expected in (([True, False], ["a"]), ([False, True], ["b"])):
+            store.register_many(pa.table({"id": ["a", "b"], "query": ["/order"] * 2, "enabled": enabled}))
+            assert store.broker().match("<order/>") == expected
+            assert [each.subscription_id for each in matcher.publish_many(["<order/>"])] == expected
+    assert not caplog.messages
 
 
 def test_a_switch_does_not_make_a_json_file_in_a_folder_one_of_subscriptions(tmp_path):
@@ -111,18 +149,31 @@ def test_a_switch_does_not_make_a_json_file_in_a_folder_one_of_subscriptions(tmp
     assert broker.match("<order/>") == ["1"]
 
 
-def test_a_row_without_an_id_is_not_counted():
+def test_a_row_without_an_id_is_refused_although_it_is_off():
     table = pa.table({"id": [None, "retired"], "query": ["/order", "/order"], "enabled": [False, False]})
     for source in (table, table.to_pylist()):
-        (warning,) = Broker().register_many(source).warnings
-        assert "still match: 1, such as 'retired'" in warning
+        report = Broker().register_many(source)
+        assert (len(report.refused), report.switched_off) == (1, ("retired",))
 
 
-def test_a_column_of_another_type_is_no_switch():
-    table = pa.table({"id": [1], "query": ["/order"], "active": [[False]], "state": [b"\xff"]})
-    assert Broker().register_many(table).warnings == ()
+def test_a_status_may_have_any_type_but_another_switch_may_not():
+    table = pa.table({"id": [1], "query": ["/order"], "status": [[False]], "state": [b"\xff"]})
+    assert Broker().register_many(table).registered == 1
+    (letter,) = Broker().register_many(table.append_column("active", pa.array([[False]]))).refused
+    assert letter.message == "active is '[false]'; it must be true or false"
 
 
-def test_a_switch_without_a_saved_value_refuses_no_row(tmp_path):
-    (tmp_path / "rules.xlsx").write_bytes(workbook(A=[["id", "query", "enabled"], [1, "/order", "=1>0"]]))
-    assert list(Broker.open(tmp_path / "rules.xlsx")) == ["1"]
+def test_a_switch_without_a_saved_value_refuses_its_row(tmp_path):
+    (tmp_path / "rules.xlsx").write_bytes(workbook(A=[["id", "query", "paused"], [1, "/order", "=1>0"]]))
+    report = Broker().register_many(tmp_path / "rules.xlsx")
+    assert (report.registered, len(report.refused)) == (0, 1)
+
+
+@pytest.mark.parametrize("naming", [{}, {"namespaces": {"t": "urn:t"}}])
+def test_a_table_may_not_repeat_a_prefix_unless_it_is_stored(naming):
+    as_map = pa.array([[("s", "urn:a"), ("s", "urn:b")]], pa.map_(pa.string(), pa.string()))
+    for namespaces in (['{"s": "urn:a", "s": "urn:b"}'], as_map):
+        table = pa.table({"id": ["1"], "query": ["/s:order"], "namespaces": namespaces})
+        (letter,) = Broker(**naming).register_many(table).refused
+        assert (letter.subscription_id, "put its URIs in one list" in letter.message) == ("1", True)
+        assert Broker(**naming).register_many(table, stored=True).registered == 1

@@ -1,4 +1,4 @@
-"""Tables of subscriptions with hand-written logs, for tests without the connectors of Delta Lake, Iceberg and Hudi."""
+"""Folders of subscriptions with hand-written logs, as those of a streaming sink or of Hudi."""
 
 from __future__ import annotations
 
@@ -21,25 +21,5 @@ def write_lines(folder: Path, name: str, *lines: object) -> None:
     (folder / name).write_text("\n".join(line if isinstance(line, str) else json.dumps(line) for line in lines))
 
 
-def add(path: str, **more: object) -> dict:
-    return {"add": {"path": path, **more}}
-
-
-def remove(path: str) -> dict:
-    return {"remove": {"path": path}}
-
-
-def delta_commit(table: Path, version: int, *actions: dict) -> None:
-    write_lines(table, f"_delta_log/{version:020}.json", *actions)
-
-
 def sink_commit(table: Path, batch: int, *names: str) -> None:
     write_lines(table, f"_spark_metadata/{batch}", "v1", *({"path": (table / name).as_uri()} for name in names))
-
-
-def iceberg_commit(table: Path, version: int, *names: str, delete_files: int = 0) -> None:
-    size = sum((table / name).stat().st_size for name in names)
-    totals = {"data-files": len(names), "delete-files": delete_files, "files-size": size}
-    snapshot = {"snapshot-id": version, "summary": {f"total-{name}": str(total) for name, total in totals.items()}}
-    metadata = {"current-snapshot-id": version, "snapshots": [snapshot]}
-    write_lines(table, f"metadata/v{version}.metadata.json", metadata)

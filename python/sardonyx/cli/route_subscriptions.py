@@ -11,10 +11,11 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.cli.route_site import FILE, opened
 from sardonyx.explanation import printable
+from sardonyx.subscriptions.text_files import refuse_replacing
 from sardonyx.wording import counted
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from sardonyx.broker import Broker
     from sardonyx.routing.hosts import Host
@@ -89,6 +90,7 @@ def subscribe(
         reading = common.settings_from(limits=settings.limits)
         population = common.load_population(sources, namespaces, ignore_namespaces, reading)
         broker, refused = population.broker, population.report.refused
+        _refuse_replaced_lines(settings, broker)
         found: dict[str, Host] | None = None
         if near is not None or anywhere:
             found = hosts.find_hosts(settings, [broker[name] for name in broker], near)
@@ -107,6 +109,8 @@ def subscribe(
         for name, host in (found or {}).items():
             click.echo(f"{printable(name)}: {_said(host)}")
         registered = {} if dry_run else hosts.subscribe(settings, broker, found)
+        switched_off = population.report.switched_off
+        absent = hosts.unsubscribe(settings, switched_off) if switched_off and not dry_run else switched_off
         for site in registered:
             if not is_running(settings.at(site)):
                 common.warn(f"no worker of {site} is running, nor is Spark, so nobody is notified until the site runs")
@@ -115,6 +119,8 @@ def subscribe(
     if not dry_run:
         for site, count in (registered or {settings.site: 0}).items():
             click.echo(f"{counted(count, 'subscription')} registered at {site}")
+        if removed := len(switched_off) - len(absent):
+            click.echo(f"{counted(removed, 'subscription')} switched off, and removed")
     deadline = time.monotonic() + timeout
     in_force = [_await(settings.at(site), deadline, wait) for site in registered if wait or timeout]
     if wait and not all(in_force):
@@ -125,6 +131,20 @@ def subscribe(
         if unrunnable:
             common.console(stderr=True).print(common.refusals("registered, but refused by the workers", unrunnable))
     context.exit(codes.REFUSED if refused or unrunnable else codes.FOUND)
+
+
+def _refuse_replaced_lines(settings: SiteSettings, broker: Broker) -> None:
+    """A site does not remember text files, so their line numbers must not be the ids of other queries there."""
+    from sardonyx.routing.kafka.admin.hosts import known_hosts
+    from sardonyx.routing.kafka.admin.state import registered
+
+    def queries_of(ids: Sequence[str]) -> dict[str, str]:
+        places = known_hosts(settings)
+        hosted = {site: registered(settings.at(site)) for site in {places[name] for name in ids if name in places}}
+        return {name: there[name].query for there in hosted.values() for name in ids if name in there}
+
+    for file, ids in broker._text_files.ids.items():
+        refuse_replacing(file, {name: broker[name].query for name in map(str, ids) if name in broker}, queries_of)
 
 
 def _hosts_of_joins(settings: SiteSettings, broker: Broker, found: Mapping[str, Host] | None) -> dict[str, str]:

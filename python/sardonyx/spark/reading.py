@@ -6,7 +6,6 @@ import logging
 import os
 import sys
 import time
-import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -23,7 +22,7 @@ from sardonyx.model import check_stream
 from sardonyx.notification_ids import IdRule
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.column.functions import Matcher, quoted
-from sardonyx.spark.column.population import given_limits, local_dtd, prepare
+from sardonyx.spark.column.population import for_column, given_limits, local_dtd
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.job_descriptions import described
 from sardonyx.spark.portability import is_connect
@@ -138,9 +137,7 @@ def read(
     if subscriptions is None:  # the task bounds its batches for fields, as `sardonyx convert` does
         match = MatchTask(IndexReference(limits), fields=typed, first_documents=sys.maxsize)
     else:
-        population = prepare(subscriptions, limits=limits, spark=spark)
-        for warning in () if population is subscriptions else population.problems(with_joins=True):
-            warnings.warn(warning, stacklevel=2)
+        population = for_column(subscriptions, limits=limits, spark=spark)
         match = Matcher(population, limits, notification_ids, files=files.file_ids())._task(spark, None, typed, None)
     task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
     if task.warns_in_rows:

@@ -99,15 +99,6 @@ def withdrawn(connection: sa.Connection, since: int) -> set[str]:
     return set(connection.scalars(sa.union_all(removed, suspended)))
 
 
-def first_with(connection: sa.Connection, option: str, since: int) -> str | None:
-    """The id of some subscription with an option, such as `area`, that was registered after a version."""
-    known = tables.subscription.c
-    found: str | None = connection.scalar(
-        sa.select(known.subscription_id).where(known.version > since, known[option].is_not(None)).limit(1)
-    )
-    return found
-
-
 def last_changed_at(connection: sa.Connection, version: int) -> datetime | None:
     """The time of the last registration or removal up to a version, of those that no later change has replaced."""
     moments = (

@@ -14,7 +14,6 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.store import tables
-from sardonyx.store.changes import first_with
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.schema import HOW_TO_UPGRADE, check_not_newer, has_store, is_current
 from sardonyx.store.db.urls import parse_postgresql
@@ -81,11 +80,6 @@ class StoreReader:
         is_apart = known.suspended_at.is_(None) & (known.delay_seconds.is_not(None) | known.is_isolated.is_not(None))
         with self.opened() as store, store.reading() as connection:
             return connection.scalar(sa.select(sa.func.count()).where(is_apart)) or 0
-
-    def has_once_per(self) -> bool:
-        """Whether a subscription has `once_per`, which only the service applies."""
-        with self.opened() as store, store.reading() as connection:
-            return first_with(connection, "once_per", 0) is not None
 
     def _open(self, given: str) -> Store:
         missing = f"{self.name} does not exist: check the URL, and on PostgreSQL its ?schema=NAME"

@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 import logging
 import os
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
+from types import MappingProxyType
 from typing import Any, Protocol
 
 import sqlalchemy as sa
@@ -24,7 +25,7 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
-from sardonyx.store.changes import Changes, first_with, load, read_changes
+from sardonyx.store.changes import Changes, load, read_changes
 from sardonyx.store.charsets import charset_of
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
@@ -33,17 +34,18 @@ from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.log_pages import LogPages
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, PublishTransaction
+from sardonyx.store.read_batches import read_batches
 from sardonyx.store.reference_data.alone import Alone
 from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.reference_data.lookups import Declared, Lookups
 from sardonyx.store.reference_data.matcher import LookupMatcher
 from sardonyx.store.reference_data.matcher import notifications as notifications_of
+from sardonyx.store.restricted import read_restricted, withheld
 from sardonyx.store.revisions import revisions_among
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
 from sardonyx.store.unstorable import storable_notifications
 from sardonyx.store.waiting import is_overtaken, notify_overtaken
 from sardonyx.subscriptions.logged import LoggedWarning
-from sardonyx.subscriptions.switches import SwitchWarning
 from sardonyx.subscriptions.tabular import FIELDS, Defaults
 
 __all__ = ["Publisher", "Store"]
@@ -83,6 +85,7 @@ class Store(Database):
     """
 
     _caught_up = 0
+    _restricted: Mapping[str, str] = MappingProxyType({})
     """Subscriptions that lost their delay up to this version have got the documents that waited."""
 
     def __init__(
@@ -141,7 +144,7 @@ class Store(Database):
         `judge` makes the index that refuses them, by default an empty one. `generation` is the new version.
         `delay` delays their notifications: `match_waiting` creates them in batches. Joins are refused with a delay.
         `delivery` holds their delivery options in the service. Raises `SettingsError` for a delay that is not positive,
-        or longer than 36,500 days.
+        or longer than 36,500 days. A column such as `enabled` pauses and resumes subscriptions.
 
         >>> with Store() as store:
         ...     report = store.register_many([("1", "/a"), ("2", "/b[")])
@@ -149,12 +152,12 @@ class Store(Database):
         (1, ['2'])
         """
         with self._updating_matching() as update:
-            policy = RegistrationPolicy(judge, lookups=self.lookups, before_commit=update)
-            report = Registration(self, policy, delivery, delay).run(subscriptions, defaults, part_rows, on_progress)
-        switched_off = [warning for warning in report.warnings if isinstance(warning, SwitchWarning)]
+            policy = RegistrationPolicy(judge, row_options=True, lookups=self.lookups, before_commit=update)
+            batches = read_batches(self, subscriptions, defaults)
+            report = Registration(self, policy, delivery, delay).run(batches, None, part_rows, on_progress)
         left_out = [warning for warning in report.warnings if type(warning) is LoggedWarning]
         doubtful = [warning for warning in report.warnings if not isinstance(warning, LoggedWarning)]
-        self._losses.register_report(report, {"switched_off": switched_off, "left_out": left_out, "doubtful": doubtful})
+        self._losses.register_report(report, {"left_out": left_out, "doubtful": doubtful})
         return report
 
     def unregister(self, subscription_ids: GivenId | Iterable[GivenId]) -> list[str]:
@@ -217,8 +220,8 @@ class Store(Database):
 
         `publisher` should know the subscriptions as they are now: a `Matcher` does, and
         `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself. Areas and
-        `once_per` need the service; a warning is logged if a subscription has either. The log gets no notification of
-        a subscription that has been removed from the store.
+        `once_per` need the service, so the match of a subscription with either is a dead letter. The log gets no
+        notification of a subscription that has been removed from the store.
 
         Join state is in the broker, not in the store, and is not rolled back if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
@@ -243,7 +246,7 @@ class Store(Database):
                 and is_overtaken(connection, self._caught_up)
             )
             if version != self._caught_up:
-                self._warn_of_options(connection)
+                self._restricted = read_restricted(connection)
         if is_behind:
             notify_overtaken(self, getattr(publisher, "settings", None))
         self._caught_up = version
@@ -252,7 +255,11 @@ class Store(Database):
         for run in runs(given):
             new = [document for document in run if key(document) in unseen and refusal(document, charset) is None]
             unseen.difference_update(map(key, new))
-            matched.append((run, _Prematched(new, publisher, self.notification_ids, with_lookups)))
+            found = _Prematched(new, publisher, self.notification_ids, with_lookups)
+            found.matches.notifications, unapplied = withheld(found.matches.notifications, self._restricted)
+            found.matches.letters += unapplied
+            self._losses.unstored(unapplied)
+            matched.append((run, found))
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
         repetitions = 0
@@ -269,16 +276,6 @@ class Store(Database):
         letters.sort(key=lambda letter: letter.kind != "invalid_field")
         return PublishReport(tuple(notifications), tuple(letters), len(given), repetitions)
 
-    def _warn_of_options(self, connection: sa.Connection) -> None:
-        for option, shown in (("area", "areas"), ("once_per", "once_per")):
-            if name := first_with(connection, option, self._caught_up):
-                logging.getLogger("sardonyx").warning(
-                    "only the service applies %s: `Store.publish` notifies subscriptions such as %r by their query "
-                    "alone",
-                    shown,
-                    name,
-                )
-
     def advance(self, time: datetime | timedelta, broker: Broker) -> PublishReport:
         """Call `Broker.advance`, and write the notifications and dead letters in one transaction.
 
@@ -288,6 +285,9 @@ class Store(Database):
         version = self.version
         matches = Matches.of(report := broker.advance(time))
         if matches.notifications or matches.letters:
+            with self.reading() as connection:
+                matches.notifications, unapplied = withheld(matches.notifications, read_restricted(connection))
+            matches.letters += unapplied
             if with_lookups := self._lookup_matcher(broker.settings, version):
                 with_lookups.add_to(matches, [], broker.notification_ids)
             with self.writing(publishes=True) as connection:

@@ -34,6 +34,7 @@ from sardonyx.store.once import KeysOf, Ledger
 from sardonyx.store.refusals import around_refusals
 from sardonyx.store.status import IS_IN_FORCE
 from sardonyx.store.unstorable import storable_rows
+from sardonyx.subscriptions.restrictions import unapplied
 from sardonyx.subscriptions.tabular import SCHEMA
 
 __all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
@@ -49,7 +50,7 @@ _KEPT = timedelta(days=1)
 _NEVER = 2**62
 _NEEDS_SERVICE = "only the service can compare areas; publish the document there"
 _TERMS = {"version": pa.int64(), "until_version": pa.int64(), "endpoint": pa.string(), "delay_seconds": pa.float64()}
-_DELAYED = pa.schema([*SCHEMA, *_TERMS.items(), ("area", pa.string())])
+_DELAYED = pa.schema([*SCHEMA, *_TERMS.items(), ("area", pa.string()), ("once_per", pa.string())])
 
 _waiting, _held, _document = tables.waiting_document.c, tables.held_notification.c, tables.document.c
 
@@ -65,6 +66,7 @@ class _Delayed(NamedTuple):
     language: str
     area: str | None
     """None for a current subscription if the pass has a `select`, since that knows the current areas."""
+    once_per: str | None
 
 
 class Former(NamedTuple):
@@ -119,7 +121,7 @@ def match_waiting(
     connection and the highest of their numbers. `matcher_of` replaces the matching: it gets the broker of one pass,
     a function from that broker's ids to those of the store, and one that says whether such a subscription was in
     force for a document. An `allowance` decides what is written for each owner; the report then has only the number
-    of documents. `keys_of` reads the keys of `once_per`, which has no effect otherwise.
+    of documents. `keys_of` reads the keys of `once_per`; without both, such a match is a dead letter too.
 
     Raises `SettingsError`, and leaves the documents waiting, if in-database matching must be installed again.
 
@@ -209,10 +211,12 @@ def _subscriptions(
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
     never = sa.literal(_NEVER, sa.BigInteger)
-    names, no_area = _DELAYED.names[:-1], sa.cast(sa.null(), sa.Text)
-    current = sa.select(*(known.get(name, never) for name in names), known.area if with_areas else no_area)
+    names, no_area = _DELAYED.names[:-2], sa.cast(sa.null(), sa.Text)
+    area = known.area if with_areas else no_area
+    current = sa.select(*(known.get(name, never) for name in names), area, known.once_per)
     current = current.where(known.delay_seconds.is_not(None), IS_IN_FORCE)
-    earlier = sa.select(*(former[name] for name in names), former.area).where(former.until_version > since)
+    earlier = sa.select(*(former[name] for name in names), former.area, former.once_per)
+    earlier = earlier.where(former.until_version > since)
     asked = earlier.where(_is_immediate_now()) if only_overtaken else sa.union_all(current, earlier)
     broker, delayed = QuietBroker(settings), list[_Delayed]()
     for table in as_tables(connection, asked, _DELAYED):
@@ -330,7 +334,7 @@ class _Round:
                     document, recipients = self._recipients(row, matches.ids[str(at)], matches.results[str(at)])
                     new = {name: each for name, each in recipients.items() if (row.number, name) not in known}
                     if self._select is None and not self._only_overtaken:
-                        refused += _refuse_areas(row, new)
+                        refused += _refuse_restricted(row, new, applies_once_per=self._keys_of is not None)
                     selected.append((row, document, new))
             found = self._all_rows(connection, selected, refused)
             can_hold = not self._only_overtaken and may_read_extras(connection)
@@ -447,12 +451,17 @@ class _Round:
         self.notifications += as_notifications(connection, self._ids, [SimpleNamespace(**row) for row in rows])
 
 
-def _refuse_areas(document: Any, recipients: dict[str, _Recipient]) -> list[tuple[int, DeadLetter]]:
-    """Remove the recipients that have an area; returns their dead letters."""
-    names = [name for name, (each, _) in recipients.items() if each.area is not None]
-    for name in names:
-        del recipients[name]
-    return [(document.number, DeadLetter("unsupported", _NEEDS_SERVICE, document.document_id, name)) for name in names]
+def _refuse_restricted(
+    document: Any, recipients: dict[str, _Recipient], *, applies_once_per: bool
+) -> list[tuple[int, DeadLetter]]:
+    """Remove the recipients that have an area, or a `once_per` that is not applied; returns their dead letters."""
+    letters = []
+    for name, (each, _) in list(recipients.items()):
+        if each.area is not None or (each.once_per is not None and not applies_once_per):
+            del recipients[name]
+            reason = unapplied("once_per") if each.area is None else _NEEDS_SERVICE
+            letters.append((document.number, DeadLetter("unsupported", reason, document.document_id, name)))
+    return letters
 
 
 def _parts(sizes: Iterable[Sequence[Any]], most: int) -> Iterator[list[int]]:

@@ -40,7 +40,7 @@ def read_parquet(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch
 
 
 def read_rows(rows: pa.Table, path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
-    """Rows that another program has read from the Parquet files at `path`."""
+    """Rows that a library or Spark has read from the table at `path`."""
     parts = (rows.slice(start, _ROWS) for start in range(0, rows.num_rows, _ROWS))
     yield from _batches(parts, _header(rows.column_names, path, options), path, options)
 
@@ -68,8 +68,7 @@ def _parquet_file(raw: pa.NativeFile, **options: Any) -> Any:
 
 
 def _header(names: list[str], path: Path, options: ReadOptions) -> columns.Header:
-    is_exact = columns.is_exact(names, options.kind, strict=False)
-    return columns.read_header(names, str(path), options, strict=False, exact=is_exact)
+    return columns.read_header(names, str(path), options, strict=False)
 
 
 def _batch_rows(rows: int, size: int) -> int:

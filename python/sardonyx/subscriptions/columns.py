@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -15,10 +16,12 @@ import pyarrow.compute as pc
 
 from sardonyx.errors import InvalidFieldError, SubscriptionFileError
 from sardonyx.model import DeadLetter
-from sardonyx.subscriptions.kinds import MAX_COLUMNS, MISSPELLED, SERVICE_FIELDS, SUBSCRIPTIONS, RowKind
+from sardonyx.subscriptions.kinds import MAX_COLUMNS, MISSPELLED, SERVICE_FIELDS, SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.partitions import with_partition
+from sardonyx.subscriptions.restrictions import RESTRICTIONS, unapplied
 from sardonyx.subscriptions.switches import is_switch
-from sardonyx.subscriptions.tabular import SubscriptionBatch, from_table, refusing
+from sardonyx.subscriptions.tabular import PAUSED, SubscriptionBatch, from_table, refusing
 from sardonyx.system.json_objects import RepeatedNameError, check_names
 
 __all__ = [
@@ -29,11 +32,14 @@ __all__ = [
     "as_cell",
     "chunks",
     "from_columns",
+    "from_fields",
     "from_rows",
-    "is_exact",
+    "is_control",
     "may_be_row",
     "places",
     "read_header",
+    "repeated_prefixes",
+    "with_controls",
     "with_plain_languages",
 ]
 
@@ -45,13 +51,9 @@ BATCH_BYTES = 4 << 20
 _LIKE_A_QUERY = re.compile(r"^\.?/|\(/|\w\[|/@")
 
 
-def is_exact(cells: Sequence[str], kind: RowKind, *, strict: bool = True) -> bool:
-    """Whether a header spells id and query exactly and, if `strict`, has no name that is very close to a field's.
-
-    In plain CSV and Parquet files with such a header, columns like `Stream` are the user's own.
-    """
-    slips = (get_close_matches(cell, kind.columns, 1, MISSPELLED) for cell in cells if cell not in kind.columns)
-    return any(name in cells for name in kind.needed) and not kind.ids.isdisjoint(cells) and not (strict and any(slips))
+def is_control(name: str) -> bool:
+    """Whether a column is a switch or one of the `RESTRICTIONS`, and so decides whether its row is registered."""
+    return name in RESTRICTIONS or is_switch(name)
 
 
 def may_be_row(cells: Sequence[str]) -> bool:
@@ -71,11 +73,9 @@ class Header:
     cells: Sequence[str]
     """All names, as written."""
     positions: dict[str, int]
-    """The position of each field that is read, and of each ignored switch."""
+    """The position of each field that is read, and of each switch."""
     warnings: tuple[str, ...]
     """What is ignored and may be a mistake."""
-    switches: tuple[str, ...]
-    """The names in `positions` that are ignored switches."""
 
 
 def read_header(
@@ -85,9 +85,8 @@ def read_header(
     *,
     above: Sequence[Sequence[str]] = (),
     strict: bool = True,
-    exact: bool = False,
 ) -> Header:
-    """Map a header to fields; `above` has the rows before it. With `exact`, no other spelling counts.
+    """Map a header to fields; `above` has the rows before it.
 
     Raises `SubscriptionFileError` for a missing or repeated column and, if `strict`, for one that looks misspelled:
     ignoring `languge` would make filters of transformations.
@@ -96,26 +95,17 @@ def read_header(
         raise SubscriptionFileError(f"{place}: more than {MAX_COLUMNS:,} columns")
     kind = options.kind
     wanted = (*kind.columns, *kind.extra) if options.for_service else kind.columns
-    # Beside an exact name, another spelling of it is a column of the user's own.
-    taken = {*cells, *(kind.ids if kind.ids.intersection(cells) else ())}
     positions: dict[str, int] = {}
     ignored, doubtful, warnings = [], [], []
-    for position, cell in enumerate(cells):
-        name = kind.field_name(cell)
-        if exact and name in wanted and name not in taken:
-            warnings.append(f"{place}: the column {cell!r} is ignored; rename it to {name!r} if it is that field")
-        elif name in wanted and (name == cell or name not in taken):
+    for position, (cell, name) in enumerate(zip(cells, kind.field_names(cells), strict=True)):
+        if name in wanted or (kind is SUBSCRIPTIONS and is_control(name)):
             if positions.setdefault(name, position) != position:
                 raise SubscriptionFileError(f"{place}: there must be one column {name!r}, and there are several")
-        elif cell.strip() and name not in kind.ignored:
+        elif cell.strip() and kind.field_name(cell) not in kind.ignored:
             if strict and (meant := get_close_matches(cell, kind.columns, 1, MISSPELLED)):
                 raise SubscriptionFileError(f"{place}: there is no column {cell!r}; did you mean {meant[0]!r}?")
             ignored.append(cell)
-            if kind is SUBSCRIPTIONS and is_switch(cell) and name not in wanted and cells.count(cell) == 1:
-                positions[cell] = position
-            elif options.for_service or (
-                strict and get_close_matches(cell.strip().lower(), kind.columns, 1, MISSPELLED)
-            ):
+            if options.for_service or (strict and get_close_matches(cell.strip().lower(), kind.columns, 1, MISSPELLED)):
                 doubtful.append(cell)
     if not kind.is_header(list(positions)):
         missing = kind.ids_in_words if positions.keys() & kind.needed else kind.needed_in_words
@@ -129,7 +119,7 @@ def read_header(
         warnings.append(f"{place}: the rows above this header are skipped, such as {example!r}; put the header first")
     elif any(cell.strip() for row in above for cell in row):
         options.note(f"{place}: the title above this header is skipped")
-    return Header(cells, positions, tuple(warnings), tuple(name for name in positions if name not in wanted))
+    return Header(cells, positions, tuple(warnings))
 
 
 def _listed(names: Sequence[str]) -> str:
@@ -157,18 +147,62 @@ def from_columns(table: pa.Table, path: Path, options: ReadOptions, locate: Call
         texts = {name: _as_text(table, name, path) for name in table.column_names}
         return SubscriptionBatch(pa.table(texts), locate=locate)
     try:
-        rows = from_table(with_plain_languages(table), options.defaults, locate).table
+        return from_fields(table, options, locate)
     except InvalidFieldError as error:
         raise SubscriptionFileError(f"{path}: {error.message}") from None
-    service_fields = [name for name in SERVICE_FIELDS if name in table.column_names] if options.for_service else []
-    options.switches.add_table(table.drop_columns(service_fields), rows["subscription_id"])
-    for name in service_fields:
-        rows = rows.append_column(name, _as_text(table, name, path))
-    return refusing(SubscriptionBatch(rows, locate=locate), _repeated_prefixes(rows))
 
 
-def _repeated_prefixes(rows: pa.Table) -> dict[int, InvalidFieldError]:
+def from_fields(table: pa.Table, options: ReadOptions, locate: Callable[[int], str] | None = None) -> SubscriptionBatch:
+    """A batch from a table of subscriptions whose columns are named in any spelling. Raises `InvalidFieldError`."""
+    table = with_partition(table, options.partition)
+    table = table.rename_columns(SUBSCRIPTIONS.field_names(table.column_names))
+    rows = from_table(with_plain_languages(table), options.defaults, locate).table
+    cells = {}
+    for name, column in zip(table.column_names, table.columns, strict=True):
+        if not is_control(name) and not (options.for_service and name in SERVICE_FIELDS):
+            continue
+        if name in cells:
+            raise InvalidFieldError(f"there must be one column {name!r}, and there are several")
+        if options.for_service and name in SERVICE_FIELDS and pa.types.is_temporal(column.type):
+            raise InvalidFieldError(f"column {name!r} has type {column.type}; use numbers or text")
+        cells[name] = _cells(column)
+    return with_controls(SubscriptionBatch(rows, locate=locate), cells, options, repeated_prefixes(rows))
+
+
+def with_controls(
+    batch: SubscriptionBatch,
+    cells: Mapping[str, pa.Array],
+    options: ReadOptions,
+    errors: Mapping[int, InvalidFieldError] | None = None,
+) -> SubscriptionBatch:
+    """A batch with the column `PAUSED` if it has switches, and without the rows that are refused.
+
+    `cells` has the text of the controls and the `SERVICE_FIELDS`, which is null in a row that lacks the column. The
+    service gets its fields as text. `errors` are further refusals, by row.
+    """
+    table = batch.table
+    faults: dict[int, str] = {}
+    if switches := {name: texts for name, texts in cells.items() if is_switch(name)}:
+        is_off, faults = options.switches.read(switches)
+        table = table.append_column(PAUSED, is_off.cast(pa.string()) if options.for_service else is_off)
+    for name, texts in cells.items():
+        if options.for_service and name in SERVICE_FIELDS and name != PAUSED:
+            table = table.append_column(name, texts)
+        elif name in RESTRICTIONS:
+            rows = pc.indices_nonzero(pc.not_equal(pc.utf8_trim_whitespace(texts), "")).to_pylist()
+            if options.on_note is None:
+                faults |= dict.fromkeys(rows, unapplied(name))
+            elif rows and batch.locate is not None:
+                options.note(f"{batch.locate(rows[0])}: only the service takes subscriptions with {name}")
+    ids = table["subscription_id"]
+    refusals = {row: InvalidFieldError(fault, subscription_id=ids[row].as_py()) for row, fault in faults.items()}
+    return refusing(replace(batch, table=table), dict(sorted({**refusals, **(errors or {})}.items())))
+
+
+def repeated_prefixes(rows: pa.Table) -> dict[int, InvalidFieldError]:
     """The error of each row that binds a prefix twice, of which the core would keep the last URI."""
+    if "namespaces" not in rows.column_names:
+        return {}
     messages = {}
     for cell in rows["namespaces"].unique().drop_null().to_pylist():
         try:
@@ -177,7 +211,11 @@ def _repeated_prefixes(rows: pa.Table) -> dict[int, InvalidFieldError]:
             messages[cell] = f"namespaces: {error}; put its URIs in one list"
     if not messages:
         return {}
-    cells = zip(rows["subscription_id"].to_pylist(), rows["namespaces"].to_pylist(), strict=True)
+    cells = zip(
+        rows["id" if "id" in rows.column_names else "subscription_id"].to_pylist(),
+        rows["namespaces"].to_pylist(),
+        strict=True,
+    )
     return {
         row: InvalidFieldError(messages[cell], subscription_id=name)
         for row, (name, cell) in enumerate(cells)
@@ -186,12 +224,17 @@ def _repeated_prefixes(rows: pa.Table) -> dict[int, InvalidFieldError]:
 
 
 def _as_text(table: pa.Table, name: str, path: Path) -> Any:
-    column: Any = table[name]
-    if pa.types.is_nested(column.type):
-        column = pa.array(map(as_cell, column.to_pylist()), pa.string())
-    elif pa.types.is_temporal(column.type):
-        raise SubscriptionFileError(f"{path}: column {name!r} has type {column.type}; use numbers or text")
-    return pc.fill_null(column.cast(pa.string()), "")
+    if pa.types.is_temporal(table[name].type):
+        raise SubscriptionFileError(f"{path}: column {name!r} has type {table[name].type}; use numbers or text")
+    return _cells(table[name])
+
+
+def _cells(column: pa.ChunkedArray) -> pa.Array:
+    """A column as a CSV file would hold it."""
+    if not pa.types.is_nested(column.type):
+        with suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # bytes that are no text, as of a geometry
+            return column.cast(pa.string()).fill_null("").combine_chunks()
+    return pa.array(map(as_cell, column.to_pylist()), pa.string())
 
 
 def chunks[T](sized: Iterable[tuple[T, int]], path: Path, options: ReadOptions) -> Iterator[list[T]]:

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from difflib import get_close_matches
 from functools import cache, partial
 from pathlib import Path
 from typing import IO
@@ -20,7 +21,7 @@ import pyarrow.csv
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions import columns, text
-from sardonyx.subscriptions.kinds import SUBSCRIPTIONS, RowKind
+from sardonyx.subscriptions.kinds import MISSPELLED, SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
 
@@ -45,8 +46,6 @@ class _Layout:
     """The rows before the header, without comments."""
     is_padded: bool = False
     """Whether spaces follow delimiters, as in a file typed by hand."""
-    is_exact: bool = False
-    """Whether it is plain CSV with exact names, of which nothing is guessed."""
     newline: str = ""
     """As for `open`."""
 
@@ -67,14 +66,20 @@ def _layout(data: bytes, kind: RowKind) -> _Layout:
                     end = at + reader.line_num
                     written = next(csv.reader(lines[at:], delimiter=delimiter))
                     is_plain = delimiter == "," and not any(map(str.strip, lines[:at]))
-                    is_exact = is_plain and columns.is_exact(written, kind)
-                    cells, offset = written if is_exact else cells, sum(map(len, raw[:end]))
+                    keeps_spaces = is_plain and _has_exact_names(written, kind)
+                    cells, offset = written if keeps_spaces else cells, sum(map(len, raw[:end]))
                     skipped = (line for line in lines[bool(declared) : at] if not line.startswith("#"))
                     above = tuple(line.replace('"', "").split(delimiter) for line in skipped)
-                    return _Layout(cells, delimiter, at + 1, end, offset, above, cells != written, is_exact, newline)
+                    return _Layout(cells, delimiter, at + 1, end, offset, above, cells != written, newline)
     at = 1 if declared and len(lines) > 1 else 0
     delimiter = max(delimiters, key=lines[at].count)
     return _Layout(lines[at].strip().split(delimiter) if lines[at].strip() else [], delimiter, at + 1, 0)
+
+
+def _has_exact_names(cells: list[str], kind: RowKind) -> bool:
+    """Whether a header spells id and query exactly, and has no name that is very close to a field's."""
+    slips = (get_close_matches(cell, kind.columns, 1, MISSPELLED) for cell in cells if cell not in kind.columns)
+    return any(name in cells for name in kind.needed) and not kind.ids.isdisjoint(cells) and not any(slips)
 
 
 def has_header(path: Path) -> bool:
@@ -87,7 +92,7 @@ def read_csv(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     with text.opened(path, options) as (file, warnings):
         layout = _layout(file.buffer.read(text.HEAD_BYTES), options.kind)
         place = f"{path}:{layout.line}"
-        header = columns.read_header(layout.cells, place, options, above=layout.above, exact=layout.is_exact)
+        header = columns.read_header(layout.cells, place, options, above=layout.above)
         yield from notices(*warnings, *header.warnings)
         if options.for_service:
             check = partial(_ambiguous_number, header) if layout.delimiter == ";" else None

@@ -18,8 +18,8 @@ SERVICE_FIELDS = (
     *("display_name", "paused", "reader_links"),
 )
 """What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
-DELIVERY_FIELDS = frozenset(SERVICE_FIELDS) - {"display_name", "reader_links", "paused"}
-"""The fields of the service that change who is notified, or when. `paused` is counted as a switch."""
+DELIVERY_FIELDS = frozenset(("endpoint", "delay_seconds", "expect_every_seconds"))
+"""The fields of the service that change where or when a notification arrives, and that other runners ignore."""
 _MISTYPED = 0.83
 """`MISSPELLED` for a name of the same length as the field, so that one wrong or swapped letter in `stream` counts."""
 _SPACING = re.compile(r"[\s_.*:\-\ufeff\u200b]+")
@@ -45,6 +45,15 @@ class RowKind:
         ['subscription_id', 'notify_empty', 'Owner']
         """
         return written if written in self.known else self._by_letters.get(_SPACING.sub("", written).lower(), written)
+
+    def field_names(self, columns: Sequence[str]) -> list[str]:
+        """`field_name` for each column. Beside the exact name of a field, another spelling of it is no field.
+
+        >>> SUBSCRIPTIONS.field_names(["ID", "Query", "query", "Stream"])
+        ['id', 'Query', 'query', 'stream']
+        """
+        taken = {*columns, *(self.ids if self.ids.intersection(columns) else ())}
+        return [column if (name := self.field_name(column)) in taken else name for column in columns]
 
     def resembled_field(self, written: str) -> str | None:
         """The field of which a name looks like another spelling or a misspelling, if there is one.

@@ -11,7 +11,8 @@ from typing import IO, NamedTuple
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions.kinds import SUBSCRIPTIONS, RowKind
-from sardonyx.subscriptions.switches import SwitchTally
+from sardonyx.subscriptions.partitions import Partition
+from sardonyx.subscriptions.switches import Switches
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["TOO_LARGE", "FileLimits", "Limit", "ReadOptions"]
@@ -56,9 +57,12 @@ class ReadOptions:
     kind: RowKind = SUBSCRIPTIONS
     """What the rows are."""
     on_note: Callable[[str], None] | None = None
-    """Gets the notes about ignored columns and skipped text, which are no likely mistake."""
-    switches: SwitchTally = field(default_factory=SwitchTally, compare=False)
-    """Where the reader counts the subscriptions that an ignored column switches off."""
+    """Gets the notes about ignored columns and skipped text, which are no likely mistake. A caller that takes notes
+    only checks the file, which may be meant for the service, so `RESTRICTIONS` get a note in place of a refusal."""
+    partition: Partition = field(default_factory=dict)
+    """The columns that the file's folders add to its rows."""
+    switches: Switches = field(default_factory=Switches, compare=False)
+    """Reads the switches of the file."""
 
     def note(self, text: str) -> None:
         """Pass a note to `on_note`."""

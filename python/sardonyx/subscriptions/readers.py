@@ -7,17 +7,18 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
 import pyarrow as pa
 
 from sardonyx.errors import MissingExtraError, SubscriptionFileError
-from sardonyx.model import Subscription
-from sardonyx.subscriptions import delimited, json_files, text, workbooks
+from sardonyx.subscriptions import columns, delimited, json_files, text, workbooks
 from sardonyx.subscriptions.columnar import read_parquet
 from sardonyx.subscriptions.options import ReadOptions
-from sardonyx.subscriptions.tabular import SubscriptionBatch, from_records, from_table, notices
+from sardonyx.subscriptions.records import from_objects
+from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
 from sardonyx.subscriptions.yaml_files import read_yaml
 
 __all__ = ["READERS", "is_shared_format", "reader_for", "why_left_out"]
@@ -41,7 +42,7 @@ def read_lines(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     queries = [line for line in lines if line]
     table = pa.table({"subscription_id": [f"{id_prefix}{number}" for number in numbers], "query": queries})
     table = table.cast(pa.schema([("subscription_id", pa.string()), ("query", pa.string())]))
-    yield from_table(table, options.defaults, locate=lambda row: f"{path}:{numbers[row]}")
+    yield replace(columns.from_columns(table, path, options, lambda row: f"{path}:{numbers[row]}"), text_file=path)
 
 
 def read_query(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
@@ -52,7 +53,10 @@ def read_query(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     with text.opened(path, options, by_line=False) as (file, warnings):
         query = file.buffer.read().decode()
     yield from notices(*warnings)
-    yield from_records([(Subscription(name.as_posix(), query, "xquery"), str(path))], options.defaults)
+    fields = {"subscription_id": name.as_posix(), "query": query, "language": "xquery"}
+    for batch in from_objects([((1, fields), len(query))], path, options):
+        refused = tuple(replace(letter, source=str(path)) for letter in batch.refused)
+        yield replace(batch, refused=refused, locate=lambda _row: str(path))
 
 
 READERS: Mapping[str, Reader] = {

@@ -14,6 +14,7 @@ from sardonyx.model import DeadLetter, is_unicode
 from sardonyx.subscriptions import columns, tabular
 from sardonyx.subscriptions.kinds import DELIVERY_FIELDS, SERVICE_FIELDS, SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.partitions import Partition, lacking
 from sardonyx.subscriptions.switches import is_switch
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch
 
@@ -23,6 +24,7 @@ Record = tuple[tuple[int, object], int]
 """The line and value of an object (or the error that stands for it), and its size."""
 
 _PLAIN = frozenset(("id", *tabular.FIELDS))
+_FLAGS = dict.fromkeys(tabular.TRUE_WORDS, True) | dict.fromkeys(tabular.FALSE_WORDS, False)
 
 
 def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
@@ -37,6 +39,8 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
             extra = None
             try:
                 if isinstance(value, dict):
+                    if options.partition:
+                        value = _with_partition(value, options.partition)
                     if not _PLAIN.issuperset(value):
                         value, extra = _split(value)
                 elif isinstance(value, InvalidFieldError):
@@ -49,18 +53,27 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
                 continue
             lines.append(line)
             extras.append(extra)
-            for name, cell in extra.items() if extra else ():
-                if is_switch(name) and not (options.for_service and name in SERVICE_FIELDS):
-                    options.switches.add(name, cell, accepted[-1].subscription_id)
         table = tabular.apply_defaults(columns.with_plain_languages(tabular.table_of(accepted)), options.defaults)
-        if options.for_service:
-            for name in SERVICE_FIELDS:
-                cells = [extra.get(name) if extra else None for extra in extras]
-                table = table.append_column(name, pa.array(cells, pa.string()))
-        elif not has_warned and (used := {name for extra in extras if extra for name in _set_in(extra)}):
+        given = {name for extra in extras if extra for name in extra}
+        names = sorted(given.union(SERVICE_FIELDS) if options.for_service else filter(columns.is_control, given))
+        cells = {
+            name: pa.array([extra.get(name) if extra else None for extra in extras], pa.string()) for name in names
+        }
+        used = {name for extra in extras if extra for name in _set_in(extra)}
+        if used and not has_warned and not options.for_service:
             has_warned = True
             yield from tabular.notices(f"{path}: only the service uses {', '.join(sorted(used))}; ignored here")
-        yield SubscriptionBatch(table, tuple(letters), columns.places(str(path), lines))
+        batch = SubscriptionBatch(table, tuple(letters), columns.places(str(path), lines))
+        yield columns.with_controls(batch, cells, options)
+
+
+def _with_partition(value: dict[str, Any], partition: Partition) -> dict[str, Any]:
+    """An object with the fields that its folders give. A flag that is no known word stays text, and is refused."""
+    added: dict[str, Any] = lacking(partition, value)
+    for name, text in added.items():
+        if SUBSCRIPTIONS.field_name(name) in tabular.FLAGS and text is not None:
+            added[name] = _FLAGS.get(text.lower(), text)
+    return added | value
 
 
 def _set_in(extra: dict[str, str]) -> Iterator[str]:

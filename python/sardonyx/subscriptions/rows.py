@@ -2,18 +2,31 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass
 from functools import lru_cache
 from operator import itemgetter
 from typing import Any, get_args
 
-from sardonyx.errors import InvalidFieldError
-from sardonyx.model import Language, Subscription
+import pyarrow as pa
+
+from sardonyx.errors import InvalidFieldError, SubscriptionError
+from sardonyx.model import DeadLetter, Language, Subscription
+from sardonyx.subscriptions.columns import is_control, with_controls
 from sardonyx.subscriptions.kinds import DELIVERY_FIELDS, SUBSCRIPTIONS
 from sardonyx.subscriptions.logged import LoggedWarning
-from sardonyx.subscriptions.switches import SwitchTally, is_switch
-from sardonyx.subscriptions.tabular import FIELDS, subscription_of
+from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.switches import is_status, is_switch
+from sardonyx.subscriptions.tabular import (
+    FIELDS,
+    Defaults,
+    SubscriptionBatch,
+    apply_defaults,
+    check,
+    subscription_of,
+    table_of,
+)
 from sardonyx.system.json_objects import DECODER, RepeatedNameError
 
 __all__ = ["RowReader"]
@@ -33,8 +46,8 @@ class _Layout:
     has_id_and_query: bool
     get_fields: Callable[[Sequence[Any]], tuple[Any, ...]]
     """Picks all `FIELDS` from a row with an appended None, which stands for each field without a column."""
-    switches: dict[str, int]
-    """The position of each column such as `enabled`."""
+    controls: dict[str, int]
+    """The position of each column such as `enabled` or `area`."""
     delivery_columns: dict[str, int]
     """The position of each column such as `endpoint`, which only the service reads."""
     possible_languages: dict[str, int]
@@ -45,10 +58,9 @@ class _Layout:
 
 @lru_cache(maxsize=256)
 def _layout(keys: tuple[object, ...]) -> _Layout:
-    """As in a file, names ignore case and spacing unless the id and the query are spelled exactly."""
+    """As in a file, names ignore case and spacing."""
     columns = [str(key) for key in keys]
-    is_exact = "query" in columns and not SUBSCRIPTIONS.ids.isdisjoint(columns)
-    names = columns if is_exact else [SUBSCRIPTIONS.field_name(column) for column in columns]
+    names = SUBSCRIPTIONS.field_names(columns)
     if "subscription_id" not in names:
         names = ["subscription_id" if name == "id" else name for name in names]
     positions = {name: position for position, name in enumerate(names) if name in FIELDS}
@@ -57,7 +69,7 @@ def _layout(keys: tuple[object, ...]) -> _Layout:
         positions=positions,
         has_id_and_query="subscription_id" in positions and "query" in positions,
         get_fields=itemgetter(*(positions.get(field, -1) for field in FIELDS)),
-        switches={column: position for column, position in ignored.items() if is_switch(column)},
+        controls={name: position for position, name in enumerate(names) if is_control(name)},
         delivery_columns={
             column: position
             for column, position in ignored.items()
@@ -71,7 +83,7 @@ def _layout(keys: tuple[object, ...]) -> _Layout:
 def _fault(columns: list[str], names: list[str]) -> str | None:
     """Why rows with these columns are refused, if they are. `names` has the field of each column that is one."""
     for column, name in zip(columns, names, strict=True):
-        if name in FIELDS:
+        if name in FIELDS or is_control(name):
             if names.count(name) > 1:
                 return f"there must be one column {column!r}, and there are several"
         elif (meant := SUBSCRIPTIONS.resembled_field(name)) is not None and meant not in names:
@@ -89,10 +101,10 @@ class RowReader:
     A tuple or list that starts with the id and the query, and is valid by position, is always read by position.
     """
 
-    def __init__(self, rows: Any) -> None:
+    def __init__(self, rows: Any, defaults: Defaults | None) -> None:
         self._rows = rows
         self._cursor_names: tuple[str, ...] = ()
-        self._switches = SwitchTally()
+        self._options = ReadOptions(defaults)
         self._column_warnings: dict[str, str] = {}
         """The first warning about each column that may be misread or wrongly ignored."""
 
@@ -108,8 +120,28 @@ class RowReader:
             yield first
             yield from rows
 
-    def subscription(self, row: Any) -> Subscription:
-        """The subscription in a row. Raises `InvalidFieldError`."""
+    def batch(self, rows: Iterable[object]) -> SubscriptionBatch:
+        """The batch of some of the rows."""
+        accepted: list[Subscription] = []
+        letters = []
+        controls: dict[str, dict[int, str]] = {}
+        for row in rows:
+            try:
+                subscription, cells = (row, None) if isinstance(row, Subscription) else self._read(row)
+                accepted.append(check(subscription))
+            except SubscriptionError as error:
+                letters.append(DeadLetter.of(error))
+                continue
+            for name, cell in cells.items() if cells else ():
+                controls.setdefault(name, {})[len(accepted) - 1] = cell
+        batch = SubscriptionBatch(apply_defaults(table_of(accepted), self._options.defaults), tuple(letters))
+        texts = {
+            name: pa.array(map(by_row.get, range(len(accepted))), pa.string()) for name, by_row in controls.items()
+        }
+        return with_controls(batch, texts, self._options) if texts else batch
+
+    def _read(self, row: Any) -> tuple[Subscription, dict[str, str] | None]:
+        """The subscription in a row, and the text of its controls. Raises `InvalidFieldError`."""
         if type(row) is tuple:
             names = self._cursor_names
         elif isinstance(row, (dict, Mapping)):  # the test for a dict is much faster
@@ -117,7 +149,7 @@ class RowReader:
         elif self._is_sequence(row):
             names = self._names_of(row)
         else:
-            return subscription_of(row)
+            return subscription_of(row), None
         layout = _layout(names) if len(names) == len(row) > 0 else None
         if layout is not None and layout.has_id_and_query and not _is_positional(row, layout):
             return self._by_name(layout, (*row, None))
@@ -126,16 +158,16 @@ class RowReader:
                 f"a row has {len(row)} values; it needs columns named 'id' and 'query', or 2 to {len(FIELDS)} values "
                 f"in the order {', '.join(FIELDS)}"
             )
-        if layout is not None:
-            self._note_misread_columns(layout, names, row)
-            for column, position in layout.switches.items():
-                if row[position] is None:  # beside marks in other rows, an empty cell means no
-                    self._switches.add(column, None, row[0])
-        return _from_fields(*row)
+        if layout is None:
+            return _from_fields(*row), None
+        switches = {position for name, position in layout.controls.items() if is_switch(name) and not is_status(name)}
+        values = [None if position in switches else row[position] for position in range(len(row))]
+        self._note_misread_columns(layout, names, values)
+        return _from_fields(*values), _controls(layout, row)
 
     def warnings(self) -> list[str]:
         """The warnings about all rows so far."""
-        return [*self._switches.warnings(), *map(LoggedWarning, self._column_warnings.values())]
+        return list(map(LoggedWarning, self._column_warnings.values()))
 
     def _is_sequence(self, row: object) -> bool:
         # The row type of a driver, such as that of pyodbc, need not be registered as a `Sequence`.
@@ -149,19 +181,18 @@ class RowReader:
             return tuple(row.__fields__)
         return tuple(row.keys()) if hasattr(row, "keys") else self._cursor_names
 
-    def _by_name(self, layout: _Layout, values: tuple[Any, ...]) -> Subscription:
+    def _by_name(self, layout: _Layout, values: tuple[Any, ...]) -> tuple[Subscription, dict[str, str] | None]:
         """`values` has an appended None, for `get_fields`."""
         subscription = _from_fields(*layout.get_fields(values))
         name: object = subscription.subscription_id
         if layout.fault is not None:
             raise InvalidFieldError(layout.fault, subscription_id=name if isinstance(name, str) else None)
-        if len(values) - 1 > len(layout.positions):
-            self._note_ignored_columns(layout, values, name)
-        return subscription
+        if len(values) - 1 == len(layout.positions):
+            return subscription, None
+        self._note_ignored_columns(layout, values, name)
+        return subscription, _controls(layout, values)
 
     def _note_ignored_columns(self, layout: _Layout, values: Sequence[Any], subscription_id: object) -> None:
-        for column, position in layout.switches.items():
-            self._switches.add(column, values[position], subscription_id)
         for column, position in layout.delivery_columns.items():
             if column not in self._column_warnings and values[position] is not None and str(values[position]):
                 self._column_warnings[column] = (
@@ -182,15 +213,22 @@ class RowReader:
             field = FIELDS[position]
             if column in self._column_warnings or layout.positions.get(field) == position:
                 continue
-            if column in layout.switches:
-                is_misread = row[position] is not None
-            else:
-                is_misread = layout.has_id_and_query and row[position] not in (None, False)
-            if is_misread:
+            if (layout.has_id_and_query or column in layout.controls) and row[position] not in (None, False):
                 self._column_warnings[column] = (
                     f"the column {column!r} is read as {field}, because of its position in a tuple. If it is that "
                     f"field, name it {field!r}; otherwise leave it out, or give the rows as dicts"
                 )
+
+
+def _controls(layout: _Layout, row: Sequence[Any]) -> dict[str, str]:
+    return {name: _as_text(row[position]) for name, position in layout.controls.items()}
+
+
+def _as_text(value: object) -> str:
+    """Pandas has NaN for a missing value, and a driver may have types of its own for numbers."""
+    if value is None or (isinstance(value, float) and math.isnan(value)):
+        return ""
+    return str(value).encode(errors="backslashreplace").decode()
 
 
 def _is_language_to_declare(value: object) -> bool:

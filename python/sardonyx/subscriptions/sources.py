@@ -13,18 +13,18 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.errors import SubscriptionFileError
-from sardonyx.subscriptions import tabular
-from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
-from sardonyx.subscriptions.logged import LoggedWarning
+from sardonyx.subscriptions import columns, lakes, tabular
+from sardonyx.subscriptions.kinds import SERVICE_FIELDS, SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.partitions import partition_of
 from sardonyx.subscriptions.readers import READERS, Reader, is_shared_format, reader_for, why_left_out
 from sardonyx.subscriptions.rows import RowReader
-from sardonyx.subscriptions.switches import SwitchTally
-from sardonyx.subscriptions.table_folders import LOCAL_FILES, current_files, local_root
+from sardonyx.subscriptions.switches import Switches, is_switch
+from sardonyx.subscriptions.table_folders import LOCAL_FILES, contents, local_root
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, notices
 from sardonyx.system import folders
 
-__all__ = ["KNOWN", "LazyBatches", "batches_of", "files_of", "read", "read_file"]
+__all__ = ["KNOWN", "LazyBatches", "batches_of", "files_of", "partition_for", "read", "read_file"]
 
 KNOWN = ", ".join(READERS)
 """The suffixes of subscription files."""
@@ -41,19 +41,24 @@ class LazyBatches:
     batches: Iterator[SubscriptionBatch]
 
 
-def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iterator[SubscriptionBatch]:
+def batches_of(
+    subscriptions: Any, defaults: Defaults | None, rows: int, *, stored: bool = False
+) -> Iterator[SubscriptionBatch]:
     """Subscriptions in any of the forms that `Broker.register_many` takes, at most so many `rows` at a time.
 
-    Files give batches of their own sizes. Raises `SubscriptionFileError`, `InvalidFieldError` and `TypeError`.
+    Files give batches of their own sizes. Of a `stored` table only the fields are read, and no row is refused.
+    Raises `SubscriptionFileError`, `InvalidFieldError` and `TypeError`.
 
     >>> [batch.table.num_rows for batch in batches_of([("1", "/a"), ("2", "/b"), ("3", "/c")], None, rows=2)]
     [2, 1]
     """
     if isinstance(subscriptions, Mapping):
         subscriptions = _from_mapping(subscriptions)
+    elif (scanned := lakes.rows_of_object(subscriptions)) is not None:
+        subscriptions = scanned
     if any(hasattr(subscriptions, protocol) for protocol in _TABLE_PROTOCOLS):
         table = subscriptions if isinstance(subscriptions, pa.Table) else pa.table(subscriptions)
-        yield from _table_batches(table, defaults, rows)
+        yield from _table_batches(table, defaults, rows, stored)
     elif isinstance(subscriptions, str | os.PathLike):
         yield from read(subscriptions, defaults)
     elif isinstance(subscriptions, LazyBatches):
@@ -61,39 +66,34 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
     elif isinstance(subscriptions, bytes):
         raise TypeError("register_many needs a file or folder, a dict or an iterable of subscriptions, or a table")
     else:
-        yield from _row_batches(RowReader(subscriptions), defaults, rows)
+        yield from _row_batches(RowReader(subscriptions, defaults), rows)
 
 
-def _table_batches(table: pa.Table, defaults: Defaults | None, rows: int) -> Iterator[SubscriptionBatch]:
-    meant = {name: name.strip().lower().replace(" ", "_") for name in table.column_names}
-    wrong = (name for name in meant if meant[name] in tabular.FIELDS and meant[name] not in meant)
-    yield from notices(
-        *(LoggedWarning(f"the column {name!r} is ignored; did you mean {meant[name]}?") for name in wrong)
-    )
+def _table_batches(table: pa.Table, defaults: Defaults | None, rows: int, stored: bool) -> Iterator[SubscriptionBatch]:
     is_ready = defaults is None and tabular.is_ready(table.schema)
+    options = ReadOptions(defaults)
     for start in range(0, table.num_rows, rows):
         part = table.slice(start, rows)
-        yield SubscriptionBatch(part) if is_ready else tabular.from_table(part, defaults)
-    if table.num_rows:
-        switches = SwitchTally()
-        switches.add_table(table, table["subscription_id" if "subscription_id" in table.column_names else "id"])
-        yield from notices(*switches.warnings())
+        if is_ready:
+            yield tabular.refusing(SubscriptionBatch(part), {} if stored else columns.repeated_prefixes(part))
+        else:
+            yield tabular.from_table(part, defaults) if stored else columns.from_fields(part, options)
 
 
-def _row_batches(reader: RowReader, defaults: Defaults | None, rows: int) -> Iterator[SubscriptionBatch]:
+def _row_batches(reader: RowReader, rows: int) -> Iterator[SubscriptionBatch]:
     items = iter(reader)
     while chunk := list(islice(items, rows)):
-        records: list[tuple[object, str | None]] = []
+        records: list[object] = []
         for item in chunk:
             if isinstance(item, SubscriptionBatch):
                 if records:
-                    yield tabular.from_records(records, defaults, reader.subscription)
+                    yield reader.batch(records)
                     records = []
                 yield item
             else:
-                records.append((item, None))
+                records.append(item)
         if records:
-            yield tabular.from_records(records, defaults, reader.subscription)
+            yield reader.batch(records)
     yield from notices(*reader.warnings())
 
 
@@ -116,32 +116,43 @@ def _from_mapping(mapping: Mapping[Any, Any]) -> Any:
 def files_of(path: str | os.PathLike[str]) -> tuple[list[Path], dict[Path, str]]:
     """The files that `read` reads, in its order, and those that it leaves out of a folder, each with the reason.
 
-    Hidden files, the logs of tables and the uncommitted files of a streaming sink are left out and not named. Raises
-    `SubscriptionFileError` where there may be subscriptions that cannot be read: in a folder that is closed, behind a
-    link to nothing. It also raises it for the files of a table that may hold removed rows.
+    A Delta table, or a partition of one, is among the files as its folder. Hidden files and the uncommitted files of a
+    streaming sink are left out and not named. Raises `SubscriptionFileError` where there may be subscriptions that
+    cannot be read: in a folder that is closed, behind a link to nothing, in a table of Iceberg or Hudi.
     """
     if not os.path.isdir(path):
         return [Path(path)], {}
     found = folders.below(os.fspath(path))
-    files = list(map(Path, _current(os.fspath(path), found.files)))
+    files, tables = _contents(os.fspath(path), found.files)
     for fault in found.faults:
         file = Path(fault.filename)
         if (reader_for(file) is not None and not is_shared_format(file)) or os.path.isdir(file):
             raise SubscriptionFileError(f"{fault.filename}: {fault.strerror}")
     left_out = why_left_out(files) | {Path(fault.filename): "they cannot be opened" for fault in found.faults}
     left_out |= {file: f"their names end in none of {KNOWN}" for file in (*files, *left_out) if not reader_for(file)}
-    return [file for file in files if file not in left_out], left_out
+    return [*tables, *(file for file in files if file not in left_out)], left_out
 
 
-def _current(folder: str, files: list[str]) -> list[str]:
-    """`current_files` for the paths that were found below a local folder."""
+def _contents(folder: str, files: list[str]) -> tuple[list[Path], list[Path]]:
+    """The files and the folders of Delta tables, for the paths that were found below a local folder."""
     start = len(os.path.join(folder, ""))
     names = {folders.with_slashes(file[start:]): file for file in files}
+    root = local_root(folder)
     try:
-        current = current_files(LOCAL_FILES, local_root(folder), names)
+        found = contents(LOCAL_FILES, root, names)
     except OSError as error:
         raise SubscriptionFileError(f"{folder}: {error}") from None
-    return [file for name, file in names.items() if name in current]
+    tables = sorted(Path(folder, table.folder[len(root) + 1 :]) for table in found.delta_tables)
+    return [Path(file) for name, file in names.items() if name in found.files], tables
+
+
+def partition_for(given: Path, file: Path) -> dict[str, str | None]:
+    """The columns that matter among those that the folders of one of the `files_of` a path add to its rows."""
+    return {
+        name: value
+        for name, value in partition_of(given, file).items()
+        if SUBSCRIPTIONS.field_name(name) in (*tabular.FIELDS[2:], *SERVICE_FIELDS) or is_switch(name)
+    }
 
 
 def read(
@@ -169,16 +180,23 @@ def read(
         omissions = _omissions(path, left_out)
         raise SubscriptionFileError("; ".join([f"{path}: the folder holds no subscription file ({KNOWN})", *omissions]))
     for file in files:
-        reader = reader_for(file)
+        reader = _reader(file, is_given=file == path)
         if reader is None:
             raise SubscriptionFileError(f"{path}: no reader for this suffix; known are {KNOWN} and folders")
         within = "" if file == path else file.relative_to(path).as_posix()
-        yield from read_file(reader, file, ReadOptions(defaults, within, for_service, on_note=on_note))
+        options = ReadOptions(defaults, within, for_service, on_note=on_note, partition=partition_for(path, file))
+        yield from read_file(reader, file, options)
     unrelated = {file: left_out.pop(file) for file in list(left_out) if _is_unrelated(file)}
     if on_note is not None:
         for omission in _omissions(path, unrelated):
             on_note(f"{path}: {omission}")
     yield from notices(*(f"{path}: {omission}" for omission in _omissions(path, left_out)))
+
+
+def _reader(file: Path, *, is_given: bool) -> Reader | None:
+    if file.is_dir():
+        return lakes.read_delta
+    return lakes.read_iceberg if is_given and lakes.is_iceberg_metadata(file) else reader_for(file)
 
 
 def _is_unrelated(file: Path) -> bool:
@@ -199,7 +217,7 @@ def _omissions(folder: Path, left_out: dict[Path, str]) -> Iterator[str]:
 
 def read_file(reader: Reader, file: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """The batches of one file, and then the warnings about the whole of it. Raises `SubscriptionFileError`."""
-    options = replace(options, switches=SwitchTally())
+    options = replace(options, switches=Switches())
     is_empty = True
     padded: dict[str, str] = {}
     for batch in reader(file, options):
@@ -208,7 +226,6 @@ def read_file(reader: Reader, file: Path, options: ReadOptions) -> Iterator[Subs
             padded = dict(_padded(batch)) | padded
         yield batch
     yield from notices(*([f"{file}: holds no {options.kind.name}"] if is_empty else padded.values()))
-    yield from notices(*options.switches.warnings(str(file), for_service=options.for_service))
 
 
 def _padded(batch: SubscriptionBatch) -> Iterator[tuple[str, str]]:

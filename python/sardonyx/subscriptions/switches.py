@@ -1,43 +1,40 @@
-"""Warns when an ignored column, such as `enabled` or `paused`, switches a subscription off."""
+"""Columns such as `enabled` and `paused`, which switch subscriptions off."""
 
 from __future__ import annotations
 
 import re
-from collections import Counter
-from dataclasses import dataclass, field
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.subscriptions.logged import LoggedWarning
 from sardonyx.subscriptions.tabular import FALSE_WORDS, TRUE_WORDS
 
-__all__ = ["SwitchTally", "SwitchWarning", "is_switch"]
+__all__ = ["Switches", "is_status", "is_switch"]
 
+_ON_STATES = ("enabled", "active", "activated")
 _OFF_STATES = ("paused", "disabled", "inactive", "deactivated", "suspended", "archived", "deleted")
-_YES = frozenset((*TRUE_WORDS, "1.0", "ja", "oui"))
-_NO = frozenset((*FALSE_WORDS, "0.0", "nein", "non")) - {""}
-_OFF_VALUES = {
-    **dict.fromkeys(("enabled", "enable", "active", "activated"), _NO.union(_OFF_STATES)),
-    **dict.fromkeys((*_OFF_STATES, "pause", "disable"), _YES.union(_OFF_STATES)),
-    **dict.fromkeys(("status", "state"), frozenset((*_OFF_STATES, "off"))),
+_YES = (*TRUE_WORDS, "1.0", "ja", "oui")
+_NO = (*filter(None, FALSE_WORDS), "0.0", "nein", "non")
+_STATES = dict.fromkeys(_ON_STATES, False) | dict.fromkeys(_OFF_STATES, True)
+_ENABLING = _STATES | dict.fromkeys(_YES, False) | dict.fromkeys(_NO, True)
+_DISABLING = _STATES | dict.fromkeys(_YES, True) | dict.fromkeys((*_NO, ""), False)
+_STATUS = _STATES | {"on": False, "off": True}
+_MEANINGS = {
+    **dict.fromkeys((*_ON_STATES, "enable"), _ENABLING),
+    **dict.fromkeys((*_OFF_STATES, "pause", "disable"), _DISABLING),
+    **dict.fromkeys(("status", "state"), _STATUS),
 }
-"""For each name of a switch, the values that turn a subscription off."""
+"""For each name of a switch, whether a value turns a subscription off."""
 _MARK = "x"
-"""In a column of such marks, an empty cell means no. Elsewhere it says nothing."""
-
-
-class SwitchWarning(LoggedWarning):
-    """The warning about a column that switches subscriptions off."""
-
-    __slots__ = ()
+"""In a column of such marks, an empty cell means no."""
 
 
 @lru_cache(maxsize=256)
-def _off_values(column: str) -> frozenset[str]:
-    return _OFF_VALUES.get(re.sub(r"[\W_]+", "", column).lower().removeprefix("is"), frozenset())
+def _meanings(column: str) -> Mapping[str, bool]:
+    return _MEANINGS.get(re.sub(r"[\W_]+", "", column).lower().removeprefix("is"), {})
 
 
 def is_switch(column: str) -> bool:
@@ -46,64 +43,44 @@ def is_switch(column: str) -> bool:
     >>> [is_switch(name) for name in ("enabled", "Is Active?", "isPaused", "active_since")]
     [True, True, True, False]
     """
-    return len(column) <= 100 and bool(_off_values(column))
+    return len(column) <= 100 and bool(_meanings(column))
 
 
-@dataclass(slots=True)
-class _Values:
-    """The relevant values of one switch."""
-
-    counts: Counter[str] = field(default_factory=Counter)
-    first_ids: dict[str, object] = field(default_factory=dict)
+def is_status(column: str) -> bool:
+    """Whether a switch is named `status` or `state`. Such a column may also hold anything else, such as `Texas`."""
+    return _meanings(column) is _STATUS
 
 
-class SwitchTally:
-    """Counts the subscriptions that the switches of one file, table or cursor turn off. Not thread-safe."""
+class Switches:
+    """Reads the switches of one file, table or cursor. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._columns: dict[str, _Values] = {}
+        self._marked: set[str] = set()
+        """The columns in which there has been a mark."""
 
-    def add(self, column: str, value: object, subscription_id: object, count: int = 1) -> None:
-        """Note the value of a switch in `count` rows, the first of which has this id."""
-        if subscription_id is None:
-            return  # such a row is refused
-        word = "" if value is None else str(value).strip().lower()
-        if word in _off_values(column) or word in ("", _MARK):
-            if column not in self._columns:
-                self._columns[column] = _Values()
-            self._columns[column].counts[word] += count
-            self._columns[column].first_ids.setdefault(word, subscription_id)
+    def read(self, cells: Mapping[str, pa.Array]) -> tuple[pa.Array, dict[int, str]]:
+        """Whether each row is off, or null if it does not say; and by row, why its switch cannot be read.
 
-    def add_table(self, table: pa.Table, ids: pa.ChunkedArray) -> None:
-        """Note the values of all switches among the columns of a table."""
-        for column, values in zip(table.column_names, table.columns, strict=True):
-            if not is_switch(column):
-                continue
-            try:
-                words: Any = pc.utf8_lower(pc.utf8_trim_whitespace(values.cast(pa.string()))).fill_null("")
-            except pa.ArrowException:
-                continue  # a list or binary data is no switch
-            words = pc.if_else(ids.is_valid(), words, None)
-            relevant = words.filter(pc.is_in(words, pa.array([*_off_values(column), "", _MARK])))
-            for found in pc.value_counts(relevant).to_pylist():
-                first = pc.index(words, found["values"]).as_py()
-                self.add(column, found["values"], ids[first].as_py(), found["counts"])
+        `cells` has the text of at least one switch, which is null in a row that lacks the column.
 
-    def warnings(self, place: str = "", *, for_service: bool = False) -> list[str]:
-        """One warning for each switch that turns a subscription off. `place` is the file, if there is one."""
-        prefix = f"{place}: " if place else ""
-        remedy = "Set their field 'paused' to true" if for_service else "Leave them out"
-        warnings: list[str] = []
-        for column, values in self._columns.items():
-            off_values = _off_values(column)
-            if _MARK in values.counts and _MARK not in off_values and off_values >= _NO:
-                off_values |= {""}
-            if words := [word for word in values.counts if word in off_values]:
-                count = sum(values.counts[word] for word in words)
-                text = (
-                    f"{prefix}the column {column!r} is ignored, so the subscriptions that it switches off still match: "
-                    f"{count:,}, such as {str(values.first_ids[words[0]])!r}. {remedy}, or rename the column if it is "
-                    "no switch"
-                )
-                warnings.append(SwitchWarning(text))
-        return warnings
+        >>> is_off, faults = Switches().read({"enabled": pa.array(["No", "yes", None, "soon"])})
+        >>> is_off.to_pylist(), faults
+        ([True, False, None, None], {3: "enabled is 'soon'; it must be true or false"})
+        """
+        is_off: Any = None
+        faults: dict[int, str] = {}
+        for column, texts in cells.items():
+            words = pc.utf8_lower(pc.utf8_trim_whitespace(texts)).dictionary_encode()
+            distinct = words.dictionary.to_pylist()
+            if _MARK in distinct:
+                self._marked.add(column)
+            meanings = _meanings(column)
+            if meanings is _ENABLING and column in self._marked:
+                meanings = _ENABLING | {"": True}
+            says_off = pa.array(map(meanings.get, distinct), pa.bool_()).take(words.indices)
+            if not is_status(column):
+                for row in pc.indices_nonzero(pc.and_(says_off.is_null(), texts.is_valid())).to_pylist():
+                    text = texts[row].as_py().strip()
+                    faults[row] = f"{column} is {repr(text[:60]) if text else 'empty'}; it must be true or false"
+            is_off = says_off if is_off is None else pc.coalesce(pc.or_(is_off, says_off), is_off, says_off)
+        return is_off, faults

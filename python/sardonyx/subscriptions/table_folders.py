@@ -11,28 +11,37 @@ from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 from posixpath import basename, dirname
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.inputs.rows import is_parquet
-from sardonyx.subscriptions.table_contents import Files, holds_only_current_rows
 from sardonyx.system.folders import with_slashes
 from sardonyx.system.locations import redacted
 from sardonyx.system.storage.remote import Entry
 from sardonyx.system.table_logs import DELTA, ICEBERG, ICEBERG_METADATA, LOGS, SINK_LOG, sink_files, table_folder
 
-__all__ = ["LOCAL_FILES", "RemovedRowsError", "Table", "current_files", "local_root", "table_at"]
+__all__ = ["LOCAL_FILES", "Contents", "Files", "Table", "contents", "local_root", "refusal", "table_at"]
 
 _HUDI_PARTITION = ".hoodie_partition_metadata"
 _LOG_FILE = re.compile(rf"(?:.*/)?(?:{LOGS[DELTA]}|{SINK_LOG})/.*")
 _IN_VISIBLE_LOG = re.compile(rf"(.*)/(?:{LOGS[DELTA]}|{SINK_LOG}|metadata)/")
+_DELETION_VECTOR = re.compile(r"deletion_vector_[0-9a-f-]+\.bin")
 _DENIED = re.compile(r"AccessDenied|AccessControlException|Permission denied|Forbidden")
 
 _Roots = Callable[[str], Iterator[str]]
 
 
-class RemovedRowsError(SubscriptionFileError):
-    """The files of a table cannot stand for its rows."""
+class Files(Protocol):
+    """The reading methods of `sardonyx.system.storage.remote.FileSystem`, which also a local file system has."""
+
+    def status(self, uri: str, /) -> Entry:
+        """Describe a file or directory."""
+
+    def entries(self, uri: str, /) -> list[Entry]:
+        """List a directory; empty if it does not exist."""
+
+    def read(self, uri: str, /) -> bytes:
+        """Read a small file."""
 
 
 class Table(NamedTuple):
@@ -40,6 +49,15 @@ class Table(NamedTuple):
 
     format: str
     folder: str
+
+
+class Contents(NamedTuple):
+    """What a folder of subscriptions holds."""
+
+    files: set[str]
+    """Without the logs and data files of Delta tables, and the files that a streaming sink has not committed."""
+    delta_tables: set[Table]
+    """The tables in the folder, or the table of which it is a partition."""
 
 
 class _LocalFiles:
@@ -97,27 +115,27 @@ def _possible_roots(folder: str) -> Iterator[str]:
         yield dirname(folder)
 
 
-def current_files(system: Files, root: str, files: Iterable[str]) -> set[str]:
-    """The files of a folder without the logs of tables, and without files that a streaming sink has not committed.
+def contents(system: Files, root: str, files: Iterable[str]) -> Contents:
+    """Tell the files of a folder that count from those of tables.
 
     `files` are relative to `root`, which has no slash at its end. Subfolders may be among them, each with a slash at
-    its end. Raises `RemovedRowsError` if Parquet files of a table may hold removed rows, `SubscriptionFileError` for a
-    damaged log of a sink, and `OSError`.
+    its end. Raises `SubscriptionFileError` for a table of Iceberg or Hudi and for a damaged log of a sink, and
+    `OSError`.
     """
     names = set(files)
     kept = {name for name in names if not _LOG_FILE.fullmatch(name)}
     with_logs = {f"{root}/{found[1]}" for name in names if (found := _IN_VISIBLE_LOG.match(name))}
     roots = partial(_enclosing, root, with_logs)
-    parquet_files = [f"{root}/{file}" for file in kept if is_parquet(file)]
-    for table, paths in _by_table(system, root, roots, parquet_files).items():
-        start = len(table.folder) + 1
-        if not holds_only_current_rows(
-            system, table.format, table.folder, f"{root}/"[start:], {path[start:] for path in paths}
-        ):
-            raise _refusal(table)
-        if table.format == ICEBERG:
-            kept = {file for file in kept if not f"{root}/{file}".startswith(f"{table.folder}/metadata/")}
-    return kept - _uncommitted(system, root, roots, kept)
+    by_table = _by_table(system, root, roots, [f"{root}/{file}" for file in kept if is_parquet(file)])
+    # A table may have no data file.
+    logged = (table_at(system, root), *(_table_in(system, folder) for folder in with_logs))
+    tables = {*by_table, *filter(None, logged)}
+    for table in sorted(tables):
+        if table.format != DELTA:
+            raise refusal(table)
+    kept -= {path.removeprefix(f"{root}/") for paths in by_table.values() for path in paths}
+    kept -= {name for name in kept if tables and _DELETION_VECTOR.fullmatch(basename(name))}
+    return Contents(kept - _uncommitted(system, root, roots, kept), tables)
 
 
 def _enclosing(root: str, with_logs: set[str], folder: str) -> Iterator[str]:
@@ -176,10 +194,17 @@ def _exists(system: Files, path: str) -> bool:
     return True
 
 
-def _refusal(table: Table) -> RemovedRowsError:
+def refusal(table: Table) -> SubscriptionFileError:
+    """The error for the folder of a table that no library can be asked for."""
     folder = redacted(table.folder)
-    name = f"delta.`{folder}`" if table.format == DELTA else "NAME"
-    return RemovedRowsError(
-        f"{folder} is a table of {table.format}, whose files may hold removed subscriptions. In a Spark session with "
-        f"{table.format}, give it as 'table:{name}'; otherwise export its current rows to a file"
+    if table.format == ICEBERG:
+        remedy = (
+            "Give its current metadata file, or load it from its catalog: with PyIceberg's load_table, or on Spark as "
+            "'table:NAME'"
+        )
+    else:
+        name = f"delta.`{folder}`" if table.format == DELTA else "NAME"
+        remedy = f"In a Spark session with {table.format}, give it as 'table:{name}'; or export its rows to a file"
+    return SubscriptionFileError(
+        f"{folder} is a table of {table.format}, whose files may hold removed subscriptions. {remedy}"
     )

@@ -53,9 +53,8 @@ def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatc
             found += 1
             header = columns.read_header(cells, f"{prefix}:{line}", options, above=above)
             yield from notices(*header.warnings)
-            fields = {name: at for name, at in header.positions.items() if name not in header.switches}
             with archive.open(members[sheet.title]) as source:
-                check = _unsaved_formulas(source, fields)
+                check = _unsaved_formulas(source, header.positions)
             for batch in columns.from_rows(_fitted(rows, len(cells)), header, path, prefix, options, check):
                 size += batch.table.nbytes
                 options.check(path, size=size)

@@ -206,12 +206,13 @@ def test_joins_and_transformations_with_an_area_are_warned_of_the_other_blocks(o
     asyncio.run(run())
 
 
-def test_a_store_that_publishes_by_itself_warns_that_it_ignores_areas(caplog):
+def test_a_store_that_publishes_by_itself_refuses_the_matches_of_areas():
     with Store() as store:
         store.register_many([("plain", "/*")])
-        store.publish(["<a/>"], store.broker())
-        assert not caplog.messages
+        assert not store.publish(["<a/>"], store.broker()).dead_letters
         store.register_many([("near", "/*")], delivery=Delivery(area=district(1)))
         for _ in range(2):
-            store.publish(["<a/>"], store.broker())
-    assert ["only the service applies areas" in each and "'near'" in each for each in caplog.messages] == [True]
+            report = store.publish(["<a/>"], store.broker())
+            assert [each.subscription_id for each in report] == ["plain"]
+            assert [(each.kind, each.subscription_id) for each in report.dead_letters] == [("unsupported", "near")]
+        assert [each.subscription_id for _, each in store.notifications()] == ["plain"] * 3

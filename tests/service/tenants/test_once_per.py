@@ -313,11 +313,12 @@ def test_repeats_are_no_silence(site):
     assert len(user.told("s")) == 2
 
 
-def test_a_store_without_the_service_warns(caplog):
+def test_a_store_without_the_service_refuses_the_matches():
     with Store() as store:
         store.register_many([Subscription("s", "/a")], delivery=Delivery(once_per="//k"))
-        assert len(store.publish([keyed("x"), keyed("x")], store.broker())) == 2
-    assert "only the service applies once_per" in caplog.text
+        report = store.publish([keyed("x"), keyed("x")], store.broker())
+    assert len(report) == 0
+    assert ["only the service applies once_per" in each.message for each in report.dead_letters] == [True] * 2
 
 
 def test_a_large_batch(site):

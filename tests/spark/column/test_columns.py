@@ -204,8 +204,10 @@ def test_refused_subscriptions_and_joins_are_told_of(spark):
     assert len(matches) == 1
     known = prepare([("bad", "/a["), ("good", "/a")])
     assert [letter.subscription_id for letter in matcher(known).refused] == ["bad"]
-    with pytest.warns(UserWarning, match="joins among the subscriptions: 1"):
-        matcher([("a", "/a"), Subscription("j", "//order->o", "xscl")])
+    with_join = [("a", "/a"), Subscription("j", "//order->o", "xscl")]
+    with pytest.raises(SettingsError, match=r"joins among the subscriptions: 1.*sardonyx.spark.prepare"):
+        matcher(with_join)
+    assert len(matcher(prepare(with_join))) == 2
 
 
 def test_other_types_are_refused_by_name(spark):

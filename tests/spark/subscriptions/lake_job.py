@@ -12,6 +12,7 @@ import warnings
 from logging.handlers import BufferingHandler
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from sardonyx import Broker, Limits
@@ -30,6 +31,8 @@ SETTINGS = {
     "iceberg": {
         "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog",
         "spark.sql.catalog.lake.type": "hadoop",
+        "spark.sql.catalog.other": "org.apache.iceberg.spark.SparkCatalog",
+        "spark.sql.catalog.other.type": "hadoop",
     },
 }
 
@@ -60,7 +63,7 @@ def _expect(spark, streams: list[FollowedSubscriptions], ids: str) -> None:
     assert found == [(ids, 0)] * len(streams), found
 
 
-def _read_as_files(folder: Path) -> str:
+def _without_spark(folder: Path) -> str:
     try:
         return "".join(sorted(Broker.open(folder)))
     except SubscriptionFileError as error:
@@ -73,11 +76,11 @@ def delta_is_followed_by_its_version(spark, folder: Path) -> None:
     spark.sql(f"CREATE TABLE rules USING delta LOCATION '{table}'")
     streams = _following(folder, table, f"table:delta.`{table}`", "table:rules")
     _expect(spark, streams, "abc")
-    assert _read_as_files(table) == "abc"
+    assert _without_spark(table) == "abc"
     spark.sql("DELETE FROM rules WHERE id = 'b'")
     assert list(table.glob("deletion_vector*"))
     _expect(spark, streams, "ac")
-    assert _read_as_files(table) == "refused"
+    assert _without_spark(table) == "ac"
     spark.sql("INSERT INTO rules VALUES ('/order', 'd')")
     generation = streams[0].refresh()[0].generation
     assert spark.sql("OPTIMIZE rules").first().metrics.numFilesRemoved == 2
@@ -116,13 +119,47 @@ def every_entry_point_reads_a_delta_folder_as_its_table(spark, folder: Path) -> 
     rules = _rules(spark, "abc").selectExpr("id AS Id", "query AS Query", "if(id = 'c', 'y', 'x') AS team")
     rules.write.save(str(table), "delta", partitionBy="team")
     spark.sql(f"DELETE FROM delta.`{table}` WHERE id = 'a'")
-    assert (len(matcher(table.as_uri())), _read_as_files(table / "team=y")) == (2, "c")
+    assert (len(matcher(table.as_uri())), _without_spark(table / "team=y")) == (2, "c")
     _expect(spark, _following(folder, table / "team=x"), "b")
     orders(folder / "in", [0])
     assert read(f"{folder}/in", subscriptions=table).count() == 2
     done = CliRunner().invoke(main, ["run", f"--source={folder}/in", f"--sink={folder}/out", "-s", str(table)])
     assert done.exit_code == 0, done.output
     assert pairs(read_results(spark, folder / "out")) == {("000.xml", "b"), ("000.xml", "c")}
+
+
+def _streams(given) -> dict[str, str | None]:
+    """The stream of each subscription, on which Spark's connector and the format's library must agree."""
+    brokers = (Broker.load(matcher(given).generation.path), Broker.open(given))
+    on_spark, in_library = ({name: broker[name].stream for name in broker} for broker in brokers)
+    assert on_spark == in_library, (on_spark, in_library)
+    return on_spark
+
+
+def _with_customers(spark):
+    return _rules(spark, "abc").selectExpr("*", "if(id = 'c', 'bolt', 'acme') AS customer")
+
+
+def delta_with_deletion_vectors_renamed_columns_partitions_and_a_cleaned_log(spark, folder: Path) -> None:
+    table = folder / "rules"
+    options = {"enableDeletionVectors": "true", "columnMapping.mode": "name", "checkpointInterval": "2"}
+    writer = _with_customers(spark).write.options(**{f"delta.{name}": value for name, value in options.items()})
+    writer.save(str(table), "delta", partitionBy="customer")
+    spark.sql(f"DELETE FROM delta.`{table}` WHERE id = 'b'")
+    spark.sql(f"ALTER TABLE delta.`{table}` RENAME COLUMN customer TO stream")
+    for version in (0, 1):
+        (table / f"_delta_log/{version:020}.json").unlink()
+    assert _streams(table) == {"a": "acme", "c": "bolt"}
+
+
+def a_table_that_the_connector_refuses_is_refused(spark, folder: Path) -> None:
+    table = folder / "rules"
+    _rules(spark, "a").write.save(str(table), "delta")
+    features = '"readerFeatures": ["ofTheFuture"], "writerFeatures": ["ofTheFuture"]'
+    protocol = f'{{"protocol": {{"minReaderVersion": 3, "minWriterVersion": 7, {features}}}}}'
+    drop(table / "_delta_log", f"{1:020}.json", protocol)
+    with pytest.raises(SubscriptionFileError, match="DELTA_UNSUPPORTED_FEATURES_FOR_READ"):
+        matcher(table)
 
 
 def a_stream_continues_when_its_folder_becomes_a_delta_table(spark, folder: Path) -> None:
@@ -156,14 +193,16 @@ def iceberg_is_followed_by_its_snapshots(spark, folder: Path) -> None:
     spark.conf.set("spark.sql.catalog.lake.warehouse", str(folder))
     table = folder / "shop" / "rules"
     _rules(spark, "abc").writeTo("lake.shop.rules").tableProperty("write.delete.mode", "merge-on-read").create()
-    streams = _following(folder, table, f"table:iceberg.`{table}`", "table:lake.shop.rules")
+    streams = _following(folder, "table:lake.shop.rules")
     _expect(spark, streams, "abc")
-    assert _read_as_files(table) == _read_as_files(table / "data") == "abc"
+    assert _without_spark(table) == _without_spark(table / "data") == "refused"
+    for bare in (table, f"table:iceberg.`{table}`"):
+        with pytest.raises(SubscriptionFileError, match="Give its current metadata file"):
+            matcher(bare)
     first = spark.table("lake.shop.rules.snapshots").first().snapshot_id
     spark.read.load(str(table), "iceberg").cache().count()
     spark.sql("DELETE FROM lake.shop.rules WHERE id = 'b'")
     _expect(spark, streams, "ac")
-    assert _read_as_files(table) == "refused"
     spark.sql(f"CALL lake.system.rollback_to_snapshot('shop.rules', {first})")
     _expect(spark, streams, "abc")
     spark.sql("DROP TABLE lake.shop.rules")
@@ -171,15 +210,34 @@ def iceberg_is_followed_by_its_snapshots(spark, folder: Path) -> None:
     _expect(spark, streams, "abcd")
 
 
+def iceberg_with_delete_files_renamed_columns_partitions_and_expired_snapshots(spark, folder: Path) -> None:
+    spark.conf.set("spark.sql.catalog.other.warehouse", str(folder))
+    writer = _with_customers(spark).coalesce(1).writeTo("other.shop.rules").partitionedBy("customer")
+    writer.tableProperty("write.delete.mode", "merge-on-read").create()
+    spark.sql("DELETE FROM other.shop.rules WHERE id = 'b'")
+    assert spark.table("other.shop.rules.delete_files").count() == 1
+    spark.sql("ALTER TABLE other.shop.rules RENAME COLUMN customer TO stream")
+    spark.sql("CALL other.system.expire_snapshots('shop.rules', TIMESTAMP '2200-01-01')")
+    file = max((folder / "shop/rules/metadata").glob("v?.metadata.json"))
+    assert _streams(file) == dict(spark.table("other.shop.rules").select("id", "stream").collect())
+    assert _streams(file) == {"a": "acme", "c": "bolt"}
+    assert len(matcher(f"table:iceberg.`{file}`")) == 2
+
+
 CHECKS = {
     "delta": [
         delta_is_followed_by_its_version,
         a_delta_table_that_is_replaced_or_changes_while_it_is_read,
         every_entry_point_reads_a_delta_folder_as_its_table,
+        delta_with_deletion_vectors_renamed_columns_partitions_and_a_cleaned_log,
+        a_table_that_the_connector_refuses_is_refused,
         a_stream_continues_when_its_folder_becomes_a_delta_table,
         files_beside_a_table_are_not_lost,
     ],
-    "iceberg": [iceberg_is_followed_by_its_snapshots],
+    "iceberg": [
+        iceberg_is_followed_by_its_snapshots,
+        iceberg_with_delete_files_renamed_columns_partitions_and_expired_snapshots,
+    ],
 }
 
 if __name__ == "__main__":

@@ -27,7 +27,15 @@ from tests.spark.spark_support import drop, orders, pairs, wait_until
 def meanwhile(monkeypatch) -> list:
     """What the writer does each time that the stream waits for it."""
     steps: list = []
-    monkeypatch.setattr(following, "time", SimpleNamespace(sleep=lambda _: steps and steps.pop(0)()))
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+
+    def sleep(seconds):
+        clock.now += seconds
+        if steps:
+            steps.pop(0)()
+
+    clock.sleep = sleep
+    monkeypatch.setattr(following, "time", clock)
     monkeypatch.setattr(following, "REMOVAL_SETTLED_S", 3600.0)
     monkeypatch.setattr("sardonyx.system.growing.SETTLED_S", 0.0)
     return steps
@@ -78,6 +86,31 @@ def test_a_table_is_followed_through_an_overwrite(spark, tmp_path):
         job.result()
     assert [in_force(each) for each in both] == [("bc", "")] * 2
     spark.sql("DROP TABLE overwritten")
+
+
+def test_an_empty_version_counts_after_five_minutes_unless_rows_come(tmp_path, meanwhile):
+    versions = ["ab"]
+
+    def rules():
+        return len(versions), [(name, "/order") for name in versions[-1]]
+
+    followed = FollowedSubscriptions(rules, tmp_path / "index", Limits())
+    assert in_force(followed) == ("ab", "")
+    versions.append("")
+    meanwhile += [lambda: None, lambda: versions.append("bc")]
+    assert (in_force(followed), following.time.now) == (("bc", ""), 2)
+    versions.append("")
+    assert (in_force(followed), following.time.now) == (("", ""), 302)
+    versions.append("")
+    assert (in_force(followed), following.time.now) == (("", ""), 302)
+
+
+@pytest.mark.parametrize("column", ["paused", "once_per"])
+def test_the_last_subscription_of_a_file_can_be_withdrawn(tmp_path, column):
+    followed = FollowedSubscriptions(tmp_path / "s.csv", tmp_path / "index", Limits())
+    for rows, expected in (("a,/order,\nb,/order,", "ab"), ("a,/order,\nb,/order,1", "a"), ("a,/order,1", "")):
+        drop(tmp_path, "s.csv", f"id,query,{column}\n{rows}")
+        assert in_force(followed) == (expected, "")
 
 
 def test_a_file_that_is_written_in_several_steps(tmp_path, meanwhile, caplog):

@@ -115,16 +115,22 @@ def test_a_delayed_subscription_of_a_store_is_reported_once(spark, tmp_path, cap
     assert caplog.text.count("has delayed subscriptions or joins of tenants (1), which Spark leaves out") == 1
 
 
-def test_once_per_of_a_store_is_reported(spark, tmp_path, caplog):
-    batch = spark.createDataFrame([("1", "<a/>")], "id string, payload string")
+def test_once_per_of_a_store_refuses_its_subscription(tmp_path):
     with Store(tmp_path / "store.db") as store:
-        store.register_many([("all", "/a")])
-        each = match_each_batch(store, tmp_path / "state", lambda *_: None, payload="payload", document_id="id")
+        followed = FollowedSubscriptions(store, tmp_path / "index", Limits())
+        for delivery, ids, refused in ((None, ["a"], []), (Delivery(once_per="/a/@id"), [], ["a"]), (None, ["a"], [])):
+            store.register_many([("a", "/a")], delivery=delivery)
+            population, _ = followed.refresh()
+            assert list(Broker.load(population.generation.path)) == ids
+            assert [letter.subscription_id for letter in population.refused] == refused
+
+
+def test_a_stream_without_write_joined_refuses_a_join(spark, tmp_path):
+    batch = spark.createDataFrame([("1", "<a/>")], "id string, payload string")
+    drop(tmp_path, "s.csv", "id,query,language\nj,//order->o,xscl")
+    each = match_each_batch(tmp_path / "s.csv", tmp_path / "state", print, payload="payload", document_id="id")
+    with pytest.raises(SettingsError, match=r"joins among the subscriptions: 1.*write_joined"):
         each(batch, 0)
-        assert "once_per" not in caplog.text
-        store.register_many([("once", "/a")], delivery=Delivery(once_per="/a/@id"))
-        each(batch, 1)
-    assert caplog.text.count("has subscriptions with once_per, which Spark ignores") == 1
 
 
 def test_a_missing_store_is_not_created_and_leaves_the_former_subscriptions(tmp_path):
@@ -210,10 +216,8 @@ def test_a_function_sees_the_files_that_another_program_adds(spark, tmp_path, ca
         spark.sql("DROP TABLE rules")
 
 
-def test_a_switch_of_a_dataframe_or_table_is_logged(spark, caplog):
+def test_a_switch_of_a_dataframe_or_table_is_honoured(spark):
     rules = spark.sql("SELECT * FROM VALUES (1, '/a', true), (2, '/a', false) AS rule(id, query, enabled)")
     rules.createOrReplaceTempView("switched_rules")
     for source in (rules, "table:switched_rules", rules.collect()):
-        caplog.clear()
-        assert len(matcher(source)) == 2
-        assert sum("switches off still match: 1, such as '2'" in message for message in caplog.messages) == 1
+        assert len(matcher(source)) == 1

@@ -10,7 +10,7 @@ import uuid
 import pytest
 
 pytest.importorskip("pyspark")
-from sardonyx import Limits
+from sardonyx import Broker, Limits
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.spark import matcher
 from sardonyx.spark.streams.followed import FollowedSubscriptions
@@ -18,7 +18,7 @@ from tests.spark.spark_support import configured, drop
 from tests.spark.subscriptions.lake_job import CHECKS, in_force, jobs_of_a_poll
 from tests.support.maven import jars
 from tests.support.storage import MemoryFileSystem, mount
-from tests.support.table_logs import add, delta_commit, remove, sink_commit, write_lines, write_part
+from tests.support.table_logs import sink_commit, write_lines, write_part
 
 
 @pytest.fixture(autouse=True)
@@ -75,22 +75,27 @@ def test_a_view_is_followed_although_its_files_stay(spark, tmp_path):
         assert in_force(followed) == name
 
 
-@pytest.mark.parametrize("is_uri", [False, True])
-def test_without_the_connector_a_delta_folder_is_followed_until_a_row_is_removed(spark, tmp_path, is_uri):
+def test_without_the_connector_only_a_local_delta_folder_is_followed(spark, tmp_path):
+    deltalake = pytest.importorskip("deltalake")
     table = tmp_path / "rules"
-    uri, settings = mount(tmp_path)
-    location = f"{uri}/rules" if is_uri else table
     write_part(table, "part-0.parquet", "ab")
+    followed = FollowedSubscriptions(table, tmp_path / "index", Limits())
+    assert in_force(followed) == "ab"
+    deltalake.convert_to_deltalake(table)
+    deltalake.DeltaTable(table).delete("subscription_id = 'a'")
+    assert (in_force(followed), len(matcher(table))) == ("b", 1)
+    uri, settings = mount(tmp_path)
+    with configured(spark, settings), pytest.raises(SubscriptionFileError, match="DATA_SOURCE_NOT_FOUND"):
+        matcher(f"{uri}/rules")
+
+
+def test_the_partition_in_a_path_counts(spark, tmp_path):
+    folder = "rules/stream=acme/day=1"
+    write_part(tmp_path / folder, "part-0.parquet", "a")
+    uri, settings = mount(tmp_path)
     with configured(spark, settings):
-        followed = FollowedSubscriptions(location, tmp_path / "index", Limits())
-        assert in_force(followed) == "ab"
-        write_part(table, "part-1.parquet", "c")
-        delta_commit(table, 0, add("part-0.parquet"), add("part-1.parquet"))
-        assert (in_force(followed), len(matcher(location))) == ("abc", 3)
-        delta_commit(table, 1, remove("part-0.parquet"))
-        assert "may hold removed subscriptions" in followed.refresh()[1]
-        with pytest.raises(SubscriptionFileError, match=r"In a Spark session with Delta Lake.*DATA_SOURCE_NOT_FOUND"):
-            matcher(location)
+        for given in (f"table:parquet.`{tmp_path}/{folder}`", f"{uri}/{folder}", f"{uri}/{folder}/part-0.parquet"):
+            assert Broker.load(matcher(given).generation.path)["a"].stream == "acme"
 
 
 def test_the_logs_of_remote_folders_are_read(tmp_path, monkeypatch):
@@ -107,8 +112,6 @@ def test_the_logs_of_remote_folders_are_read(tmp_path, monkeypatch):
     assert ids("sink") == ids("sink/day=1/") == "a"
     write_part(tmp_path / "lake/hudi", "day=1/g-0_0-1-1_100.parquet", "ab")
     write_lines(tmp_path / "lake/hudi", ".hoodie/100.commit")
-    assert ids("hudi") == "ab"
-    write_lines(tmp_path / "lake/hudi", "day=1/.g-0_100.log.1_0-2-2")
     for folder in ("hudi", "hudi/day=1"):
         with pytest.raises(SubscriptionFileError, match="s3a://lake/hudi is a table of Hudi"):
             ids(folder)

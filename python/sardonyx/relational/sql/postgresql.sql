@@ -495,7 +495,8 @@ RETURNS TABLE (document bigint, number bigint, kind text, message text) LANGUAGE
 DECLARE
     one bigint;
 BEGIN
-    IF NOT is_delayed AND NOT EXISTS (SELECT 1 FROM subscription WHERE area IS NOT NULL) THEN
+    IF NOT is_delayed AND NOT EXISTS (SELECT 1 FROM subscription WHERE area IS NOT NULL)
+        AND NOT EXISTS (SELECT 1 FROM subscription WHERE once_per IS NOT NULL) THEN
         RETURN QUERY SELECT * FROM find_matches(documents, is_delayed, is_careful);
         RETURN;
     END IF;
@@ -503,10 +504,14 @@ BEGIN
     SELECT m.document, m.number, coalesce(m.kind, a.kind), coalesce(m.message, a.message)
     FROM find_matches(documents, is_delayed, is_careful) AS m
     LEFT JOIN LATERAL (
-        SELECT 'unsupported' AS kind, 'only the service can compare areas; publish the document there' AS message
-        WHERE CASE WHEN m.number > 0 THEN (SELECT k.area FROM subscription AS k WHERE k.number = m.number)
-            ELSE (SELECT k.area FROM former_subscription AS k WHERE k.number = -m.number)
-        END IS NOT NULL OFFSET 0
+        SELECT 'unsupported' AS kind, CASE WHEN k.area IS NULL THEN 'only the service applies once_per'
+            ELSE 'only the service can compare areas' END || '; publish the document there' AS message
+        FROM (
+            SELECT s.area, s.once_per FROM subscription AS s WHERE m.number > 0 AND s.number = m.number
+            UNION ALL
+            SELECT f.area, f.once_per FROM former_subscription AS f WHERE m.number < 0 AND f.number = -m.number
+        ) AS k
+        WHERE k.area IS NOT NULL OR k.once_per IS NOT NULL OFFSET 0
     ) AS a ON true;
 EXCEPTION
     -- No document is to blame for these: a conflict, a lock that did not come in time, a full disk, missing rights.

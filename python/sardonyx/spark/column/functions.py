@@ -7,7 +7,6 @@ or stream; the other functions here bring that column into common shapes.
 from __future__ import annotations
 
 import os
-import warnings
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
@@ -26,7 +25,7 @@ from sardonyx.notification_ids import FileIds, IdRule, NotificationIds
 from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column import unanalysed
-from sardonyx.spark.column.population import Population, given_limits, prepare
+from sardonyx.spark.column.population import Population, for_column, given_limits
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import input_streams, warn_without_stream
 from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
@@ -52,9 +51,9 @@ def matcher(
 
     `subscriptions` is anything that `sardonyx.spark.prepare` accepts: a file, a folder, a table, a saved index, a list.
     `limits` and `dtd` are those of `BrokerSettings`. A warning names subscriptions that are refused (they are also in
-    `Matcher.refused`) and joins, which a column leaves out: see `sardonyx.spark.join`. There are no warnings about what
-    `prepare` returned, because that has been checked before. Raises what `prepare` raises. `notification_ids` is that
-    of `BrokerSettings`.
+    `Matcher.refused`). Raises what `prepare` raises, and `SettingsError` for joins, which a column cannot run. To have
+    both, give the result of `prepare` to this function and to `sardonyx.spark.join`; it gets no warning and no error
+    here. `notification_ids` is that of `BrokerSettings`.
 
     Spark ships the index to the executors, whose Python workers share it in memory. It stays until the session ends, so
     do not create a matcher for each batch. Filters with `sx:lookup` are refused: read the values as fields instead, and
@@ -66,11 +65,7 @@ def matcher(
         matches = matcher("subscriptions.yaml")
         df.select("*", matches("payload", document_id="id").alias("matches"))
     """
-    population = prepare(subscriptions, limits=limits, dtd=dtd)
-    if population is not subscriptions:
-        for warning in population.problems(with_joins=True):
-            warnings.warn(warning, stacklevel=2)
-    return Matcher(population, given_limits(limits), notification_ids)
+    return Matcher(for_column(subscriptions, limits=limits, dtd=dtd), given_limits(limits), notification_ids)
 
 
 class Matcher:

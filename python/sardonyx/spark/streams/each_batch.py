@@ -21,7 +21,7 @@ from sardonyx.generations import Generation, is_pinned_to_plain_ids, pin, pinned
 from sardonyx.notification_ids import FileIds, IdRule, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher
-from sardonyx.spark.column.population import given_joins, given_limits
+from sardonyx.spark.column.population import given_joins, given_limits, refuse_joins
 from sardonyx.spark.job_descriptions import described
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.columns import LocalZones
@@ -88,7 +88,7 @@ def match_each_batch(
     `write_joined(joined, batch_id)` gets the rows of joins, if there are any. The join state is kept below
     `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless it
     began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters, such as
-    `fields`, are those of `matcher` and `Matcher`.
+    `fields`, are those of `matcher` and `Matcher`. Without `write_joined`, a batch raises `SettingsError` for a join.
 
     While a Kafka source with `maxOffsetsPerTrigger` catches up, joins wait for its slowest partition. If the stream
     has dropped the columns `topic` and `partition`, they wait for the whole backlog. With `maxFilesPerTrigger`, they
@@ -112,8 +112,10 @@ def match_each_batch(
     matching it twice, `matched` is then cached while `write` runs. On Spark Connect it is called on the server.
 
     If the subscription source is unreadable, is being overwritten or has become empty, the previous subscriptions stay
-    active; `allow_empty_subscriptions` takes up an empty one. The logger `sardonyx` reports that, subscriptions
-    that are refused, and files that the stream's reader skips. At the level INFO it names each change of subscriptions.
+    active. An empty store counts at once. So does an empty table with versions or an empty result of a function, after
+    the batch has waited five minutes for new rows. With `allow_empty_subscriptions`, any empty source counts at once.
+    The logger `sardonyx` reports that, subscriptions that are refused, and files that the stream's reader skips. At the
+    level INFO it names each change of subscriptions.
 
     Raises `SettingsError`, and in the first batch the errors of reading subscriptions. That batch
     also raises `GenerationError` or `JoinStateError` if `checkpoint` belongs to another query, or lacks the pins or
@@ -245,13 +247,15 @@ class EachBatch:
             latest, self._problem = self._followed.refresh()
         if self._problem is not None:
             _LOG.warning(self._problem)
+        if not self._joins.is_enabled:
+            refuse_joins(latest, "Give write_joined, or remove the joins")
         self._joins.prepare(rows, latest.generation)
         generation = pin(self._followed.directory, self.checkpoint.folder, batch_id)
         # A change that only adds what is refused or left out gives the same generation, with new warnings.
         population = latest if latest.generation == generation else self._followed.population(generation)
         has_plain_ids = is_pinned_to_plain_ids(self.checkpoint.folder, batch_id)
         if self.matcher is None or population != self.matcher._population:
-            problems = population.problems(with_joins=not self._joins.is_enabled)
+            problems = population.problems()
             for problem in (*population.warnings, *problems, *self._joins.problems(generation, batch_id)):
                 _LOG.warning(problem)
             self._log_change(generation, batch_id)

@@ -39,6 +39,10 @@ OWN_DIRECTORY = "sardonyx-index"
 REMOVAL_SETTLED_S = 5.0
 """How long a source that has lost subscriptions must stay as it is, before a batch goes on without them."""
 
+EMPTY_SETTLED_S = 300.0
+"""How long a batch waits for a source with versions that has become empty, as between `TRUNCATE` and `INSERT`."""
+
+_EMPTY_POLL_S = 1.0
 _ALLOW_EMPTY = "set allow_empty_subscriptions (--allow-empty-subscriptions)"
 _LOG = logging.getLogger("sardonyx")
 
@@ -62,7 +66,7 @@ class FollowedSubscriptions:
     ) -> None:
         """`path` is what `open_source` takes. Its indexes go to `own_directory`, unless it has published generations.
 
-        `allow_empty` takes up a source or a file that has lost all its subscriptions.
+        `allow_empty` takes up a source or a file that has lost all its subscriptions, at once.
         Raises what `open_source` raises, and `SettingsError` for a `dtd` beside published generations.
         """
         source = self._source = open_source(path, spark)
@@ -154,6 +158,7 @@ class FollowedSubscriptions:
         """As in a `Broker`, a subscription whose replacement is refused stays in force, and a join keeps its state."""
         built = source.build(self._settings, self._defaults)
         names = {name for letter in built.refused if (name := _lasting_id(letter)) and name not in built.broker}
+        names -= built.withdrawn
         if source.is_store or not names or not len(built.broker) or not is_published(self.directory):
             return built
         try:
@@ -173,6 +178,8 @@ class FollowedSubscriptions:
                 raise _UnfinishedError(f"{source.name} is empty, and {built.writer}")
             return built
         previous = current(self.directory)
+        if previous.subscriptions and built.has_versions and not self._allow_empty:
+            built = self._refilled(source, built)
         removed = self._checked_removals(source, built, previous)
         if removed and built.quiet_s < REMOVAL_SETTLED_S:
             time.sleep(REMOVAL_SETTLED_S - built.quiet_s)
@@ -181,11 +188,30 @@ class FollowedSubscriptions:
                 removed = self._checked_removals(source, built, previous)
                 if 0 < removed < before:
                     raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and is still being filled")
-        if 2 * removed > previous.subscriptions:
+        if 2 * (removed - len(built.withdrawn)) > previous.subscriptions:
             _LOG.warning("%s no longer has %s of its %s subscriptions", source.name, removed, previous.subscriptions)
         self._warn_of_returns(source, built)
         is_atomic = built.quiet_s == math.inf and not source.has_stated_version
         self._missing = _missing(previous, built) if removed and not is_atomic else None
+        if self._missing is not None:  # a subscription that is switched on again has not been lacking
+            withdrawn = pa.array(built.withdrawn, self._missing.type)
+            self._missing = self._missing.filter(pc.invert(pc.is_in(self._missing, withdrawn)))
+        return built
+
+    def _refilled(self, source: Source, built: Built) -> Built:
+        """Wait for a version with rows, if this one has none. After `EMPTY_SETTLED_S`, the empty version counts."""
+        if _has_rows(built):
+            return built
+        _LOG.warning(
+            "%s has become empty, so the stream waits up to %.0f s for new rows; to go on at once, %s",
+            source.name, EMPTY_SETTLED_S, _ALLOW_EMPTY,
+        )  # fmt: skip
+        deadline = time.monotonic() + EMPTY_SETTLED_S
+        while not _has_rows(built) and (left_s := deadline - time.monotonic()) > 0:
+            time.sleep(min(left_s, _EMPTY_POLL_S))
+            # A stated version may be ahead of its rows.
+            if source.poll() != built.version or source.has_stated_version:
+                built = self._build(source)
         return built
 
     def _warn_of_returns(self, source: Source, built: Built) -> None:
@@ -205,7 +231,8 @@ class FollowedSubscriptions:
             return 0
         if built.writer is not None:
             raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and {built.writer}")
-        if not self._allow_empty and not len(built.broker):
+        is_meant = self._allow_empty or built.withdrawn or (built.has_versions and not built.refused)
+        if not is_meant and not len(built.broker):
             found = f"no valid subscription (the first refused: {built.refused[0]})" if built.refused else "none"
             raise _UnfinishedError(f"{source.name} now has {found}; if that is intended, {_ALLOW_EMPTY}")
         if not self._allow_empty and built.empty_file is not None:
@@ -221,6 +248,10 @@ class FollowedSubscriptions:
         except IndexFormatError:
             return False
         return _report(generation) in self.directory.names()
+
+
+def _has_rows(built: Built) -> bool:
+    return bool(len(built.broker) or built.refused or built.withdrawn)
 
 
 def _lasting_id(letter: DeadLetter) -> str | None:

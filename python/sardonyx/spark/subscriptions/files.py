@@ -13,12 +13,12 @@ from sardonyx.broker import QuietBroker, load_index, open_broker
 from sardonyx.errors import SardonyxError, SubscriptionFileError
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.settings import BrokerSettings
-from sardonyx.spark.subscriptions.source import Built, Source, writer_in
+from sardonyx.spark.subscriptions.source import Built, Source, withdrawn_in, writer_in
 from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.lakes import delta_version
 from sardonyx.subscriptions.readers import reader_for
-from sardonyx.subscriptions.sources import files_of
-from sardonyx.subscriptions.table_contents import Files
-from sardonyx.subscriptions.table_folders import LOCAL_FILES, current_files, local_root
+from sardonyx.subscriptions.sources import files_of, partition_for
+from sardonyx.subscriptions.table_folders import LOCAL_FILES, Files, contents, local_root, refusal
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.growing import is_open_for_writing, settled, wait_for_writer
 from sardonyx.system.locations import is_remote, local_path, redacted
@@ -30,10 +30,12 @@ __all__ = ["FileSource"]
 
 _LONGEST_PAUSE_S = 600.0
 """A program that keeps a file open, but has not changed it for so long, has finished writing it."""
+_READERS_EDITION = b"2"
+"""A part of each digest. Raise it when the same files give other subscriptions, so that restarts read them again."""
 
 
 class FileSource(Source):
-    """Its version is the sizes and modification times of its files."""
+    """Its version is the sizes and modification times of its files, and the versions of its Delta tables."""
 
     def __init__(self, location: str | os.PathLike[str], spark: Any = None) -> None:
         self._mirror: Mirror | None = None
@@ -69,8 +71,7 @@ class FileSource(Source):
 
     def poll(self) -> object:
         if self._mirror is None:
-            statuses = {file: wait_for_writer(str(file)) for file in files_of(self._path)[0]}
-            self._version = [(file, each.st_ino, each.st_size, each.st_mtime_ns) for file, each in statuses.items()]
+            self._version = [(file, *_local_version(file)) for file in files_of(self._path)[0]]
             return self._version
         try:
             listing = settled(self._mirror.listing, lambda found: max(e.modified_ms for e in found.values()) / 1000)
@@ -83,19 +84,25 @@ class FileSource(Source):
         return listing
 
     def _current(self, listing: dict[str, Entry]) -> dict[str, Entry]:
-        """Apply `current_files` to the original, since the mirror lacks hidden logs and the folders above it."""
+        """Apply `contents` to the original, since the mirror lacks hidden logs and the folders above it."""
         names = {f"{name}/" if entry.is_directory else name: name for name, entry in listing.items()}
-        current = current_files(self.system, self.root, names)
+        current, tables = contents(self.system, self.root, names)
+        if tables:  # `deltalake` does not have the credentials of Spark's file systems
+            raise refusal(min(tables))
         return {name: listing[name] for marked, name in names.items() if marked in current}
 
     def digest(self, settings: BrokerSettings, defaults: Defaults | None) -> str:
-        digest = hashlib.sha256(repr(settings.limits).encode())
+        digest = hashlib.sha256(_READERS_EDITION + repr(settings.limits).encode())
         if defaults is not None:
             digest.update(repr(defaults).encode())
         if settings.dtd is not None:
             digest.update(repr(read_schema(settings.dtd)).encode())
         for file in files_of(self._path)[0]:
             digest.update(os.fsencode(file.relative_to(self._path.parent)) + b"\0")
+            digest.update(repr(partition_for(self._path, file)).encode())
+            if file.is_dir():
+                digest.update(repr(delta_version(file)).encode())
+                continue
             with open(file, "rb") as content:
                 digest.update(hashlib.file_digest(content, "sha256").digest())
         return digest.hexdigest()
@@ -118,8 +125,11 @@ class FileSource(Source):
             replace(each, message=self._located(each.message), source=each.source and self._located(each.source))
             for each in report.refused
         )
-        built = Built(self._version, broker, refused, tuple(map(self._located, report.warnings)))
-        statuses = {file: file.stat() for file in files_of(self._path)[0]}
+        warnings = tuple(map(self._located, report.warnings))
+        built = Built(self._version, broker, refused, warnings, withdrawn=withdrawn_in(report))
+        statuses = {file: file.stat() for file in files_of(self._path)[0] if not file.is_dir()}
+        if not statuses:  # there are only Delta tables
+            return built._replace(has_versions=True)
         changes = [status.st_ctime for status in statuses.values()]
         if self._path.is_dir():
             # Deleting a file changes only its folder.
@@ -134,3 +144,10 @@ class FileSource(Source):
     def _located(self, message: str) -> str:
         """Name the original instead of its mirror. A `LoggedWarning` stays one."""
         return type(message)(message.replace(str(self._path), self.name))
+
+
+def _local_version(file: Path) -> tuple[object, ...]:
+    if file.is_dir():
+        return delta_version(file)
+    status = wait_for_writer(str(file))
+    return status.st_ino, status.st_size, status.st_mtime_ns

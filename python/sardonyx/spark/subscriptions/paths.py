@@ -7,7 +7,6 @@ import re
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote
 
 import pyarrow as pa
 from pyspark.sql import DataFrame
@@ -21,40 +20,34 @@ from sardonyx.spark.subscriptions.source import Built, Source
 from sardonyx.spark.subscriptions.tables import TablePath, TableSource, registered
 from sardonyx.subscriptions.columnar import read_rows
 from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.partitions import values_in
 from sardonyx.subscriptions.readers import reader_for
 from sardonyx.subscriptions.sources import LazyBatches, read_file
-from sardonyx.subscriptions.table_contents import Files
-from sardonyx.subscriptions.table_folders import RemovedRowsError, table_at
+from sardonyx.subscriptions.table_folders import Files, table_at
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import is_remote
-from sardonyx.system.table_logs import DELTA, ICEBERG
+from sardonyx.system.table_logs import DELTA
 
 __all__ = ["PathSource", "readable_table"]
 
-_NULL_PARTITION = "__HIVE_DEFAULT_PARTITION__"
-_SUBFOLDER_OF_TABLE = re.compile(r"[_.].*|.+=.*|data|metadata|[A-Za-z0-9]{2}")
-"""Logs, partitions, Iceberg's two folders, and Delta's random prefixes."""
+_SUBFOLDER_OF_TABLE = re.compile(r"[_.].*|.+=.*|[A-Za-z0-9]{2}")
+"""Logs, partitions, and Delta's random prefixes."""
 
 
 def readable_table(system: Files, folder: str) -> TablePath | None:
-    """The table that Spark can read in place of a folder's files, if it has the connector. Raises `OSError`.
+    """The Delta table that Spark can read in place of a folder's files, if it has the connector. Raises `OSError`.
 
     None also if the folder has other subscriptions beside the table's.
     """
-    if (table := table_at(system, folder)) is None or any(
+    if (table := table_at(system, folder)) is None or table.format != DELTA:
+        return None
+    if any(
         not _SUBFOLDER_OF_TABLE.fullmatch(entry.name) if entry.is_directory else _is_beside_table(entry.name)
         for entry in system.entries(folder)
     ):
         return None
     location = table.folder if is_remote(folder) else f"file:{table.folder}"  # whatever `fs.defaultFS` is
-    if table.format == DELTA:
-        return TablePath("delta", location, folder.removeprefix(table.folder))
-    # Without this file, only the table's catalog knows which metadata is current.
-    if table == (ICEBERG, folder) and any(
-        entry.name == "version-hint.text" for entry in system.entries(f"{folder}/metadata")
-    ):
-        return TablePath("iceberg", location)
-    return None
+    return TablePath("delta", location, folder.removeprefix(table.folder))
 
 
 def _is_beside_table(name: str) -> bool:
@@ -83,15 +76,14 @@ class PathSource(Source):
         return self._source.poll()
 
     def _first_poll(self, table: _FolderTable) -> object:
-        """Fall back on the files if Spark cannot read the table, as without its connector."""
+        """Without Spark's connector, `deltalake` reads a local table. If the connector refuses a table, so do we."""
         try:
             version = table.poll()
         except SubscriptionFileError as failure:
+            if is_remote(self._files.root) or "DATA_SOURCE_NOT_FOUND" not in failure.message:
+                raise
             self._source = self._files
-            try:
-                return self._files.poll()
-            except RemovedRowsError as refusal:
-                raise RemovedRowsError(f"{refusal}. Spark cannot read {failure}") from None
+            return self._files.poll()
         self._source = table
         return version
 
@@ -103,7 +95,7 @@ class PathSource(Source):
 
 
 class _FolderTable(TableSource):
-    """A table whose columns are understood like those of a Parquet file, as they are when its files are read."""
+    """A table whose columns are understood like those of a Parquet file, as they are when `deltalake` reads it."""
 
     def __init__(self, folder: str, path: TablePath, spark: Any) -> None:
         super().__init__(folder, spark)
@@ -113,11 +105,10 @@ class _FolderTable(TableSource):
         return self.path
 
     def _hashed(self, table: DataFrame) -> DataFrame:
-        """Select the partition, without its columns. Given its path, Delta would print a warning at each poll."""
+        """Select the partition. Given its path, Delta would print a warning at each poll."""
         rows = super()._hashed(table)
-        for name, _, value in (step.partition("=") for step in self.path.partition.split("/")[1:]):
-            wanted = sf.lit(None if value == _NULL_PARTITION else unquote(value))
-            rows = rows.where(rows[unquote(name)].eqNullSafe(wanted)).drop(unquote(name))
+        for name, value in values_in(self.path.partition).items():
+            rows = rows.where(rows[name].eqNullSafe(sf.lit(value)))
         return rows
 
     def _registered(

@@ -10,11 +10,13 @@ from typing import NamedTuple
 
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
+from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.subscriptions.areas import SubscriptionAreas
+from sardonyx.subscriptions.restrictions import is_unapplied
 from sardonyx.subscriptions.tabular import Defaults
 
-__all__ = ["Built", "Source", "writer_in"]
+__all__ = ["Built", "Source", "withdrawn_in", "writer_in"]
 
 _IN_PROGRESS = re.compile(r"_temporary|\.spark-staging-.*|\.hive-staging.*|.*\._COPYING_")
 
@@ -33,6 +35,16 @@ class Built(NamedTuple):
     empty_file: str | None = None
     """A file without a byte in a folder of subscriptions, as a shell's redirection leaves it at first."""
     areas: SubscriptionAreas | None = None
+    withdrawn: frozenset[str] = frozenset()
+    """The ids that are switched off, or refused for a field that Spark does not apply. None keeps its query."""
+    has_versions: bool = False
+    """Whether each version is complete, although an empty one may be the first half of a replacement."""
+
+
+def withdrawn_in(report: RegisterReport) -> frozenset[str]:
+    """`Built.withdrawn` of a registration."""
+    unapplied = (letter.subscription_id for letter in filter(is_unapplied, report.refused))
+    return frozenset((*report.switched_off, *filter(None, unapplied)))
 
 
 def writer_in(folder: str, names: Iterable[str]) -> str | None:

@@ -6,11 +6,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from sardonyx.broker import QuietBroker
+from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.spark.subscriptions.source import Built, Source
 from sardonyx.store import SavedIndex, Store
 from sardonyx.store.following import StoreReader
+from sardonyx.store.restricted import read_restricted
+from sardonyx.subscriptions.restrictions import unapplied
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage.copies import TemporaryPath
 
@@ -54,23 +57,25 @@ class StoreSource(FollowedStore):
                 )
             else:
                 self._index.refresh()
+            with store.reading() as connection:
+                with_once_per = read_restricted(connection, ["once_per"])
         index = self._index
+        # Clearing the field is a change of the subscription, which brings it back into the index.
+        index.broker.unregister([name for name in with_once_per if name in index.broker])
         latest = {letter.subscription_id: letter for letter in index.refused}
         index.refused = [letter for name, letter in latest.items() if name not in index.broker]
+        letters = (DeadLetter("invalid_field", unapplied("once_per"), subscription_id=name) for name in with_once_per)
+        refused = (*index.refused, *sorted(letters, key=str))
         warnings = []
         if self._areas:
             warnings.append("has subscriptions with an area, which get no update that has moved out of that area")
-        if self._reader.has_once_per():
-            warnings.append("has subscriptions with once_per, which Spark ignores: repeats notify them too")
         if left_out := self._reader.count_matched_apart():
             warnings.append(f"has delayed subscriptions or joins of tenants ({left_out:,}), which Spark leaves out")
         told = tuple(
             f"{self.name} {warning}; the service matches them with runs_on: spark, or behind a prefilter"
             for warning in warnings
         )
-        return Built(
-            (self._identity, index.version), index.broker, tuple(index.refused), told, areas=self._packed_areas
-        )
+        return Built((self._identity, index.version), index.broker, refused, told, areas=self._packed_areas)
 
     def _note_areas(self, areas: Mapping[str, str | None]) -> None:
         if any(self._areas.get(name) != area for name, area in areas.items()):

@@ -23,11 +23,14 @@ from sardonyx.spark.jvm.hadoop import HadoopPath, is_glob
 from sardonyx.spark.jvm.plans import relisted
 from sardonyx.spark.jvm.table_versions import table_version
 from sardonyx.spark.portability import Py4JError, is_connect
-from sardonyx.spark.subscriptions.source import Built, Source, writer_in
+from sardonyx.spark.subscriptions.source import Built, Source, withdrawn_in, writer_in
+from sardonyx.subscriptions.lakes import is_iceberg_metadata
+from sardonyx.subscriptions.partitions import partition_at, with_partition
+from sardonyx.subscriptions.table_folders import Table, refusal
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
 from sardonyx.system.storage.hadoop import classic_session
-from sardonyx.system.table_logs import table_folder
+from sardonyx.system.table_logs import ICEBERG, table_folder
 
 __all__ = ["FunctionSource", "TablePath", "TableSource", "registered"]
 
@@ -46,7 +49,7 @@ def registered(version: object, subscriptions: Any, settings: BrokerSettings, de
     broker = QuietBroker(settings)
     rows = subscriptions.toArrow() if hasattr(subscriptions, "sparkSession") else subscriptions
     report = broker.register_many(rows, defaults=defaults)
-    return Built(version, broker, report.refused, report.warnings)
+    return Built(version, broker, report.refused, report.warnings, withdrawn=withdrawn_in(report))
 
 
 class FunctionSource(Source):
@@ -77,7 +80,7 @@ class FunctionSource(Source):
             except MissingMemberError as error:
                 current, warnings = self._last[1], [f"{self.name} must refresh its tables itself, because {error}"]
             built = registered(self._last[0], current, settings, defaults)
-        return built._replace(warnings=(*built.warnings, *warnings))
+        return built._replace(warnings=(*built.warnings, *warnings), has_versions=True)
 
 
 def _current(subscriptions: Any) -> Any:
@@ -131,7 +134,10 @@ class TableSource(Source):
             is_listed = version is not None and path is not None and path.format in _FILE_FORMATS
             self._schema = table.schema if is_listed else None
             version = version or sum(rows[_HASH].to_pylist())
-            built = self._registered(version, rows.drop_columns(_HASH), settings, defaults)
+            rows = rows.drop_columns(_HASH)
+            if path is not None and path.format in _FILE_FORMATS:  # Spark omits the partitions in the path itself
+                rows = with_partition(rows, _partition_of(path.location))
+            built = self._registered(version, rows, settings, defaults)
         is_atomic, writer = False, None
         try:
             with _reading(self.name):
@@ -142,7 +148,8 @@ class TableSource(Source):
             built = built._replace(warnings=(*built.warnings, f"cannot check whether a job is writing {error}"))
         warnings = (*built.warnings, *([] if rows.num_rows else [f"{self.name} is empty, so nothing matches"]))
         warnings += () if writer is None else (f"{self.name} may be incomplete: {writer}",)
-        return built._replace(warnings=warnings, quiet_s=math.inf if is_atomic else 0.0, writer=writer)
+        quiet_s = math.inf if is_atomic else 0.0
+        return built._replace(warnings=warnings, quiet_s=quiet_s, writer=writer, has_versions=is_atomic)
 
     def _registered(
         self, version: object, rows: pa.Table, settings: BrokerSettings, defaults: Defaults | None
@@ -184,6 +191,8 @@ class TableSource(Source):
         if (path := self._path()) is None:
             self._session.catalog.refreshTable(self._table)  # Spark caches the list of a table's files
             return self._session.table(self._table)
+        if path.format == "iceberg" and not is_iceberg_metadata(path.location):
+            raise refusal(Table(ICEBERG, path.location))
         return self._session.read.load(path.location, path.format, schema)
 
     def _hashed(self, table: DataFrame) -> DataFrame:
@@ -192,6 +201,13 @@ class TableSource(Source):
         if (level.useMemory or level.useDisk) and "/" in (location := self._details().get("Location", "")):
             self._session.catalog.refreshByPath(table_folder(location))
         return table.withColumn(_HASH, sf.xxhash64(sf.to_json(sf.struct("*"))))
+
+
+def _partition_of(location: str) -> dict[str, str | None]:
+    """The partition in the path of a folder or a file. The steps of a pattern have no single value."""
+    folder, _, name = location.rstrip("/").rpartition("/")
+    values = partition_at(f"{folder}/{name}" if "=" in name else folder)
+    return {column: value for column, value in values.items() if not is_glob(value or "")}
 
 
 def _version(table: DataFrame) -> tuple[object, ...] | None:

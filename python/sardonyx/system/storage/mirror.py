@@ -11,6 +11,7 @@ from urllib.parse import unquote
 
 from sardonyx.system.storage.copies import TemporaryPath
 from sardonyx.system.storage.remote import Entry, FileSystem, child
+from sardonyx.system.table_logs import table_folder
 
 __all__ = ["Mirror", "copy_dtd"]
 
@@ -26,8 +27,10 @@ class Mirror:
         """Files of a directory that `is_needed` rejects by name have an empty copy, which never changes."""
         self._system, self._uri, self._is_needed = system, uri, is_needed
         self._copied: dict[str, Entry] = {}
-        self.path = TemporaryPath.named(posixpath.basename(_split(uri)[1]) or "root")
-        """The copy, which has the original's name."""
+        folder, name = posixpath.split(_split(uri)[1])
+        partitions = folder.removeprefix(table_folder(folder))
+        self.path = TemporaryPath.named(f"{partitions}/{name or 'root'}".lstrip("/"))
+        """The copy, which has the original's name, below the partitions in which the original lies."""
 
     def listing(self) -> dict[str, Entry]:
         """The remote entries by relative path, parents first; the root's is empty."""
