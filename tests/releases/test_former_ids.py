@@ -11,6 +11,7 @@ import pytest
 
 from sardonyx.inputs.columns import FEW_DOCUMENTS
 from sardonyx.inputs.messages import MessageReader
+from sardonyx.kafka.records import Received
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.contracts import SourceSettings
 from sardonyx.store import sources
@@ -77,6 +78,27 @@ def test_records_that_are_stored_under_their_keys_are_not_published_again(tmp_pa
     former = asyncio.run(read(2, events=False))
     assert [each[:4] for each in former] == ["door", "door"]
     assert asyncio.run(read(3, events=True)) == [*former, "t-0-2"]
+
+
+def test_a_further_cluster_does_not_repeat_the_records_that_are_stored_without_its_prefix(tmp_path):
+    async def read(clusters, count):
+        topics = [{"kafka": name, "topic": "t"} for name in clusters]
+        kafka = {name: {"bootstrap.servers": ""} for name in clusters}
+        service = make(tmp_path, kafka=kafka, streams={"s": {"sources": topics}})
+        for runner in service.stages.supervisor.runners[:]:
+            await runner.open()
+            await runner._source._follow_topic("id")
+            records = [Received(None, ONE, None, 0, offset, sent_us + offset) for offset in range(count)]
+            await push(service, runner._source._batch(records).messages)
+        ids = [each.document_id for each in stored(service)]
+        sources.load(service.store, "upgrade:ids", "")
+        sources.save(service.store, "upgrade:ids", "", {}, {"": str(time.time())}, ())
+        await service.close()
+        return ids
+
+    sent_us = time.time_ns() // 1000
+    assert asyncio.run(read("a", 1)) == ["t-0-0"]
+    assert asyncio.run(read("ab", 2)) == ["t-0-0", "t-0-1", "b/t-0-1"]
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -29,7 +29,6 @@ __all__ = [
     "content_of",
     "disambiguate",
     "facts_of",
-    "fingerprint",
     "has_content_of",
     "has_stated_id",
     "incoming",

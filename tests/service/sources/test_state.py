@@ -37,6 +37,7 @@ def test_failing_links_and_feeds_are_logged_hourly(tmp_path, caplog):
         site.put("/feed", "", 503)
         (message,) = await logged(3)
         assert message.startswith(f"is failing: {feed} returned 503")
+        caplog.set_level("INFO", "sardonyx")
         site.put("/feed", INDEX)
         site.put("/storm", Profile.load("cap").sample("storm.xml"))
         assert (await logged(4), len(stored(service))) == (["is read without errors again"], 1)

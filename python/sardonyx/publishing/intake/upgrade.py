@@ -82,6 +82,8 @@ class FormerIds:
 
     def _has(self, document: Document, sent: datetime) -> bool:
         for number, stored in self._references.lookup.by_ids(document.stream, [document.document_id]).values():
+            if stored.arrival is not None and self._upgraded_at is not None and stored.arrival > self._upgraded_at:
+                return False
             if stored.arrival is not None and sent <= stored.arrival:
                 return True
             known = None if document.timestamp is None else self._queries.document(number)

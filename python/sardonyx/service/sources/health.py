@@ -86,7 +86,7 @@ class Health:
         self._report(error, is_partial=is_partial)
         if error is None:
             if self._is_reported:
-                _logger.warning("%s %s again", self.name, "works" if self._is_pushed else "is read without errors")
+                _logger.info("%s %s again", self.name, "works" if self._is_pushed else "is read without errors")
             self._is_reported = False
         elif lacks_producer and self._clock.now() - (self.failing_since or self.started_at) < _TOLD_AFTER[True]:
             if self.failures == 1:

@@ -24,6 +24,7 @@ from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FetchError, Response
+from sardonyx.service.sources.record_notices import is_about_no_record
 from sardonyx.settings import Limits
 
 __all__ = ["Contents", "ContentsReader", "is_served_as_page"]
@@ -65,12 +66,19 @@ class ContentsReader:
         limits = context.shared.settings.broker.limits
         unpacked = min(limits.unpacked_bytes, _UNPACKED_DOCUMENTS * limits.document_bytes)
         # Without records, entities are not declared: that would change the fingerprints of known members.
-        reader, self._warn = decoder.reader if decoder.reader.record else FileReader(), decoder.warn
+        reader = decoder.reader if decoder.reader.record else FileReader()
+        self._decoder = decoder
+        self._memory = context.memory
         self.limits = limits.model_copy(update={"unpacked_bytes": unpacked})
         self._files = replace(reader, limits=self.limits)
         # The configured limits apply to each entry, when it is published.
         size = max(limits.document_bytes, Limits().document_bytes)
         self._feed_limits = Limits(document_bytes=size, json_documents=limits.json_documents)
+
+    def _warn(self, warning: str) -> None:
+        """A source that has had records may serve an empty snapshot."""
+        if not (self._memory.items and is_about_no_record(warning)):
+            self._decoder.warn(warning)
 
     def of_source(self, response: Response, name: str) -> Contents:
         """What the source's own URL gave. Raises `FetchError`, `DocumentError`."""

@@ -196,6 +196,8 @@ class FeedSource(Source):
         if contents.is_document:
             if any(mark.startswith(ENTRY) for mark in memory.items.values()):
                 contents.errors.append(f"{self._name} was a feed, and now serves another document, perhaps an error")
+                memory.retain(())  # once the entries are forgotten, the URL counts as that of a document
+                return _empty_batch()
             ((version, document),) = contents.documents.items()
             return self._whole(version, {self._label: document.payload})
         if self._repeats_records and not contents.entries:
@@ -514,6 +516,10 @@ class FeedSource(Source):
             # Publishing it makes a dead letter, with the reason.
             return [Document(shortened(name), self._mask(response.payload), self._stream)]
         return await self._work(self._intake.not_published_whole, self._stream, link, response.payload, found)
+
+
+async def _empty_batch() -> AsyncGenerator[MessageBatch]:
+    yield MessageBatch()
 
 
 def _content_key(message: Extracted) -> str:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 
-from sardonyx.inputs.messages import NAME, TOPICS
+from sardonyx.inputs.messages import NAME, TOPICS, KafkaKey, Message, Reading
 from sardonyx.kafka import completion
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
@@ -138,7 +138,8 @@ class TopicSource(KafkaLink):
 
     def _batch(self, records: Sequence[Received]) -> MessageBatch:
         readings = [read_record(self._messages, each, self._prefix) for each in records]
-        messages = [each.message for each in readings]
+        has_label = "/" in self._prefix
+        messages = [self._with_former_name(each) if has_label else each.message for each in readings]
         ignored = (header for each in readings for header in each.ignored if header.kind == "timestamp")
         if not self._warnings and (first := next(ignored, None)) is not None:
             self._warnings = [f"the time of a record is ignored: {first.message}"]
@@ -151,6 +152,16 @@ class TopicSource(KafkaLink):
             return MessageBatch(messages)
         marks, self.other_streams = self._named.note(messages), self._named.names
         return MessageBatch(messages, marks=marks)
+
+    def _with_former_name(self, reading: Reading) -> Message:
+        """Releases up to 0.7.0 have stored a record without a key under its position alone, without the label."""
+        message, sent, _ = reading
+        until = self._messages.former_keys_until
+        if until is None or sent is None or sent >= until or message.former_key or message.document_id:
+            return message
+        if not message.name.startswith(self._prefix):
+            return message
+        return message._replace(former_key=KafkaKey(message.name[self._prefix.rindex("/") + 1 :], sent))
 
     def _is_filtered(self, record: Received, /) -> bool:
         """Whether the producer of a record leaves out the documents that no subscription wants."""
