@@ -28,6 +28,8 @@ def test_the_service_continues(kind, tmp_path, request, caplog):
     for rows in (each["notifications after new documents"] for each in (found, expected)):
         (letter,) = (row for row in rows if row[1] == "letters")
         del letter[2:]  # the id of a new file depends on its path
+        (road,) = (row for row in rows if row[1] == "roads")
+        road[2:] = [road[2].partition("#")[2]]  # a new record is named after the masked URL of its feed
     assert found == expected
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
     if url:

@@ -167,8 +167,6 @@ class MessageReader:
     """Whether the header `stream` counts. It lets whoever writes to the source publish to any stream.
 
     With None, a message that names another stream is a fault."""
-    refuses_unreadable_time: bool = True
-    """Whether a header with an unreadable time is a fault. Otherwise the time of the transport counts."""
     empty_fault: str | None = "the record has no value"
     """The text of the fault of a message without a body. None leaves that message to the parser."""
     arrival_streams: Collection[str] = ()
@@ -198,8 +196,6 @@ class MessageReader:
             fault = DeadLetter(kind if kind.isidentifier() and len(kind) < 50 else "source", text or kind)
         elif not body and self.empty_fault is not None:
             fault = DeadLetter("missing_payload", self.empty_fault)
-        elif ignored and self.refuses_unreadable_time:
-            fault, ignored = ignored[0], []
         if not self.obeys_stream and stream not in (None, self.stream):
             text = f"the header stream is ignored, so the messages go to {self.stream!r}; set obey_stream_header"
             ignored.append(DeadLetter("invalid_field", text))
@@ -234,10 +230,10 @@ class MessageReader:
         return Reading(with_suffix(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
 
 
-TOPICS = MessageReader(obeys_stream=None, refuses_unreadable_time=False)
-"""For the service's Kafka sources, whose producers may use the headers `stream` and `timestamp` for other purposes."""
-QUEUES = MessageReader(obeys_stream=False, refuses_unreadable_time=False, empty_fault="the message has no body")
-"""For MQTT, AMQP and STOMP, whose publishers may use the headers `stream` and `timestamp` for other purposes."""
+TOPICS = MessageReader(obeys_stream=None)
+"""For the service's Kafka sources, whose producers may use the header `stream` for other purposes."""
+QUEUES = MessageReader(obeys_stream=False, empty_fault="the message has no body")
+"""For MQTT, AMQP and STOMP, whose publishers may use the header `stream` for other purposes."""
 
 
 def header_texts(headers: Iterable[tuple[str, bytes | str | None]] | None) -> dict[str, str]:

@@ -183,9 +183,7 @@ def read_ordering_key(header: bytes) -> int | None:
 
 @lru_cache(maxsize=256)
 def _reader(key_is_id: bool, dated_streams: frozenset[str], stream: str | None) -> MessageReader:
-    return MessageReader(
-        stream, dated_streams, key_is_id=key_is_id, escapes_ids=False, refuses_unreadable_time=False, empty_fault=None
-    )
+    return MessageReader(stream, dated_streams, key_is_id=key_is_id, escapes_ids=False, empty_fault=None)
 
 
 def earliest_times(

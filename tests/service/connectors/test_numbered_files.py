@@ -73,7 +73,7 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
             site.put("/09", file(9))
             numbers, error = await poll()
             assert numbers == [7]
-            assert "/08 is fetched again for ten minutes" in error
+            assert "#8 is fetched again for ten minutes" in error
             clock.move(timedelta(seconds=601))
             assert await poll() == ([7, 9], None)
             assert [each.document_id for each in service.dead_letters()] == [name_of(site, 8, "{n:02}")]

@@ -157,11 +157,11 @@ def test_registration_warns_of_joins_that_depend_on_the_order_of_sources(rig, te
         assert text.startswith("'watch' may lose pairs or absences: the documents of 'depot' are")
 
 
-def test_a_malformed_time_header_is_ignored_only_under_the_arrival_clock():
+def test_a_malformed_time_header_is_reported_except_under_the_arrival_clock():
     reader, headers = MessageReader("shop", arrival_streams={"shop"}), {"timestamp": "04/05/2026"}
     reading = reader.read(b"<a/>", headers, "m")
     assert (reading.message.fault, reading.message.timestamp, reading.ignored) == (None, None, ())
-    assert reader.read(b"<a/>", headers | {"stream": "depot"}, "m").message.fault.kind == "timestamp"
+    assert [each.kind for each in reader.read(b"<a/>", headers | {"stream": "depot"}, "m").ignored] == ["timestamp"]
 
 
 @without_lateness

@@ -38,7 +38,7 @@ class Requests:
 
     def __init__(self, operator, web):
         self._schemas = operator.get("/v1/openapi.json")
-        self._url = f"{web.url}/caller/"
+        self._web = web
         self._sources = source_ids(web)
         newest = {each["stream"]: each["number"] for each in operator.get("/v1/documents?limit=1000")[::-1]}
         streams = (PRIVATE, f"@{VICTIM}:notices", "news", "shop", "internal")
@@ -57,7 +57,7 @@ class Requests:
         }
         """For each parameter of a path, what may reach another account; any other parameter is "x"."""
 
-    def _variants(self, positions):
+    def _variants(self, positions, url):
         """Fields for the query, a form or a JSON body, with the `IDS` and `STREAMS` at these positions."""
         for at in positions:
             name, stream, number = IDS[at], STREAMS[at], self._numbers[at]
@@ -66,7 +66,7 @@ class Requests:
             yield {"words": "K", "stream": stream, "to": f"endpoint:{name}", "name": name, "alert": name, "do": "save"}
             reply = {"reply_stream": PRIVATE, "reply_document": number}
             yield {"kind": ("absence", "filter")[at % 2], "stream": stream, "document": number, **reply}
-            yield {"query": "/*", "endpoint": name, "url": self._url, "owner": name, "endpoint_id": name}
+            yield {"query": "/*", "endpoint": name, "url": url, "owner": name, "endpoint_id": name}
             yield {"draft": {"query": "/*"}, "document": number, "do": "discard", "kind": "dynamic_error"}
             yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": number}]}
         yield {"title": "taken", "every_seconds": 3600, "edit": self._sources[1], "checked": self._sources[0]}
@@ -77,12 +77,13 @@ class Requests:
         yield {"name": "other", "scopes": ["admin"], "tenant": VICTIM, "follow": True, "suspended": True, "after": 0}
         yield {"paused": True, "display_name": "other"}
 
-    def of(self, route, count):
+    def of(self, route, count, account):
         """A route's requests, for every value of its path, with the first `count` ids and streams in their fields.
 
-        Unless these are all, the paths share them out.
+        Unless these are all, the paths share them out. The webhooks that they make are received as `account`.
         """
         (method,) = route.methods - {"HEAD"}
+        url = f"{self._web.url}/{account}/"
         names = re.findall(r"{(\w+)(?::\w+)?}", route.path)
         operation = self._schemas["paths"].get(route.path_format, {}).get(method.lower(), {})
         body = re.search(r'"application/json": {.*?/schemas/([\w-]+)', json.dumps(operation.get("requestBody", {})))
@@ -101,7 +102,7 @@ class Requests:
         for number, values in enumerate(paths, -1):
             quoted = {name: quote(str(each), safe="") for name, each in zip(names, values, strict=True)}
             path = route.path_format.format(**quoted)
-            variants = self._variants(range(number % step, count, step)) if count else []
+            variants = self._variants(range(number % step, count, step), url) if count else []
             own = ({name: it for name, it in each.items() if taken is None or name in taken} for each in variants)
             for text, fields in {json.dumps(each): each for each in ({}, *own)}.items():
                 if body:
@@ -109,17 +110,18 @@ class Requests:
                 elif method == "GET":
                     yield method, path, urlencode(fields), "text/csv", ""
                 elif operation:
-                    yield method, path, urlencode(fields), *self._upload(path)
+                    yield method, path, urlencode(fields), *_upload(path, url)
                 else:
                     yield method, path, "", "application/x-www-form-urlencoded", urlencode(fields)
 
-    def _upload(self, path):
-        if path.startswith("/v1/streams/"):
-            return "text/xml", "<order><sku>L</sku></order>"
-        if path == "/v1/endpoints":
-            rows = (f"{name},{self._url},\nowned-{at},{self._url},{name}\n" for at, name in enumerate(IDS[:4]))
-            return "text/csv", "id,url,owner\n" + "".join(rows)
-        return "text/csv", f"id,query,stream\nmine,/*,\n@{VICTIM}:mine,/*,\nread,/*,@{VICTIM}:notices\n"
+
+def _upload(path, url):
+    if path.startswith("/v1/streams/"):
+        return "text/xml", "<order><sku>L</sku></order>"
+    if path == "/v1/endpoints":
+        rows = (f"{name},{url},\nowned-{at},{url},{name}\n" for at, name in enumerate(IDS[:4]))
+        return "text/csv", "id,url,owner\n" + "".join(rows)
+    return "text/csv", f"id,query,stream\nmine,/*,\n@{VICTIM}:mine,/*,\nread,/*,@{VICTIM}:notices\n"
 
 
 def victims_samples(operator):

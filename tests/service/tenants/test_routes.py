@@ -43,6 +43,13 @@ class Caller(NamedTuple):
     tries: int = 0
     """How many of the `IDS` it also tries in queries, forms and bodies."""
 
+    @property
+    def account(self):
+        """Who receives the webhooks that it makes."""
+        if self.tenant is None:
+            return "admin" if "admin" in self.scopes else "operator"
+        return "victim" if self.tenant == VICTIM else "reader"
+
 
 OF_OPERATOR = {OPERATORS, GRANTED, REMOVED}
 OF_VICTIM = {VICTIMS, GRANTED, REMOVED}
@@ -67,7 +74,7 @@ RECEIVERS = {
     "victim": OF_VICTIM,
     "partner": OF_VICTIM - {REMOVED},
     "reader": set(),
-    "caller": OF_OPERATOR,
+    "admin": OF_OPERATOR | OF_VICTIM,
 }
 """The marks that the webhooks and channels of each account may get."""
 
@@ -102,7 +109,7 @@ class Tour:
         """Make a caller's requests for a route; returns their statuses."""
         client, statuses = self._site.client, set()
         exported = {EXPORTS[route.path][owner] for owner in caller.exports if route.path in EXPORTS}
-        for request in self._requests.of(route, len(IDS) if self._is_exhaustive else caller.tries):
+        for request in self._requests.of(route, len(IDS) if self._is_exhaustive else caller.tries, caller.account):
             own_key = self.key_of(caller) if key is None else key
             status, text = client.portal.call(response_to, client.app, own_key, *request)
             assert status < 500, (caller, request, text)
@@ -194,7 +201,7 @@ def test_no_mark_appears_where_it_was_not_granted(site, is_exhaustive, refusing_
     for account, granted in RECEIVERS.items():
         bodies = "".join(body for receiver, body in web.received if receiver == account)
         assert not (leaked := marks_in(bodies) - granted), (account, around(leaked, bodies))
-        assert bodies
+        assert bodies or account == "admin", account
     assert not (leaked := marks_in(caplog.text) - OF_OPERATOR - OF_VICTIM), around(leaked, caplog.text)
 
 

@@ -85,7 +85,7 @@ def fingerprint(stated_id: Column | None = None) -> Column:
 def read_task(default_stream: str | None, joins: JoinSettings, limits: Limits) -> ReadTask:
     """The task that reads keys and headers for matching and joins on Spark. Give it a key only if the key is an id."""
     dated = frozenset(joins.timestamps or ())
-    reader = MessageReader(default_stream, dated, key_is_id=True, refuses_unreadable_time=False, empty_fault=None)
+    reader = MessageReader(default_stream, dated, key_is_id=True, empty_fault=None)
     return ReadTask(reader, limits)
 
 

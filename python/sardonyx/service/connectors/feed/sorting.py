@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.connectors.feed.articles import Article, may_be_warning
 from sardonyx.service.connectors.feed.contents import Contents
 from sardonyx.service.connectors.feed.novelty import Comparison
@@ -126,7 +127,8 @@ class Sorter:
             self._has_logged_rebuild = True
             _logger.warning(
                 "%s old entries of %s have changed only in ids, addresses, markup or times of update, and are not "
-                "published again (notify_backlog: false). This is logged once", count, self._memory.source_id,
+                "published again (notify_backlog: false). This is logged once",
+                count, shown_url(self._memory.source_id),
             )  # fmt: skip
 
     def _report_recent(self, count: int) -> None:
