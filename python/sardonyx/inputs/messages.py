@@ -24,7 +24,6 @@ __all__ = [
     "PART",
     "QUEUES",
     "SERVICE",
-    "TOPICS",
     "KafkaKey",
     "Message",
     "MessageReader",
@@ -230,8 +229,6 @@ class MessageReader:
         return Reading(with_suffix(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
 
 
-TOPICS = MessageReader(obeys_stream=None)
-"""For the service's Kafka sources, whose producers may use the header `stream` for other purposes."""
 QUEUES = MessageReader(obeys_stream=False, empty_fault="the message has no body")
 """For MQTT, AMQP and STOMP, whose publishers may use the header `stream` for other purposes."""
 

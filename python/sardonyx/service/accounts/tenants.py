@@ -95,13 +95,9 @@ async def remove(operator: Account, tenant_id: str) -> bool:
 
 def _named_in(settings: ServiceSettings, tenant_id: str) -> list[str]:
     """The settings that grant a tenant something."""
-    grants = {"channels": settings.channels, "lookups": settings.lookups}
-    return [
-        f"{setting}.{name}.tenants"
-        for setting, entries in grants.items()
-        for name, each in entries.items()
-        if tenant_id in (each.tenants or ())
-    ]
+    grants = {f"channels.{name}.tenants": each.tenants or () for name, each in settings.channels.items()}
+    grants |= {f"lookups.{name}.tenants": each.tenants for name, each in settings.lookups.items()}
+    return [place for place, tenants in grants.items() if tenant_id in tenants]
 
 
 def _configured(operator: Account, scope: Scope) -> str | None:

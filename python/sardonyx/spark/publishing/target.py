@@ -9,13 +9,13 @@ import time
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 import sqlalchemy as sa
 
-from sardonyx.inputs.messages import TOPICS, Message, MessageReader, Reading
+from sardonyx.inputs.messages import Message, MessageReader, Reading
 from sardonyx.notification_ids import DEFAULT_RULE, NotificationIds
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
@@ -81,14 +81,14 @@ class SourceWriter(NamedTuple):
     @property
     def reader(self) -> MessageReader:
         """Reads the keys, headers and times of Kafka's records as the service does."""
-        reader = _WarningReader(**asdict(TOPICS) | {"obeys_stream": self.options.obey_stream_header})
+        reader = _WarningReader(obeys_stream=self.options.obey_stream_header)
         return self.writer.intake.message_reader(reader, self.run.key.stream)
 
     def publish(self, messages: Sequence[Message]) -> Counts:
         """Publish messages in their order. Those that are stored already count as duplicates."""
         if not messages:
             return Counts()
-        (source, stream), (record, skips, _, ignores) = self.run.key, self.options
+        (source, stream), (record, skips, _, ignores, _) = self.run.key, self.options
         written = self.writer.publish(
             messages, stream, source=source, record=record, skip_repeated_records=skips, ignore_formatting=ignores,
             on_stored=self._note,

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 
-from sardonyx.inputs.messages import NAME, TOPICS
+from sardonyx.inputs.messages import NAME, MessageReader
 from sardonyx.kafka import completion
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
@@ -70,7 +70,7 @@ class TopicSource(KafkaLink):
         self._store, self._stream = context.shared.store, context.stream or None
         self._shared, self._key = context.shared, Key(context.memory.source_id, context.stream)
         self._marks = context.marks
-        self._messages = context.shared.intake.message_reader(replace(TOPICS, obeys_stream=obeys_stream), self._stream)
+        self._messages = context.shared.intake.message_reader(MessageReader(obeys_stream=obeys_stream), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._topic_id: str | None = None
