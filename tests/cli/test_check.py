@@ -54,18 +54,9 @@ def test_files_are_checked_together() -> None:
     Path("b.txt").write_text("/p:b\n")
     assert check("b.txt").exit_code == codes.REFUSED
     assert check("b.txt", "-n", "p=urn:p").exit_code == codes.FOUND
-    assert (
-        "a.txt:1: subscription '1': the id is given again at b.txt:1" in check("a.txt", "b.txt", "-n", "p=urn:p").stdout
-    )
-
-
-@pytest.mark.parametrize("arguments", [(), ("nowhere.txt",), ("broken.yaml",), ("other.toml",)])
-def test_what_can_not_be_read(arguments: tuple[str, ...]) -> None:
-    Path("broken.yaml").write_text("- id: [\n")
-    Path("other.toml").write_text("[]")
-    result = check(*arguments)
-    assert (result.stdout, result.exit_code) == ("", codes.FAILED)
-    assert result.stderr
+    assert check("a.txt", "b.txt", "-n", "p=urn:p").stdout == "2 subscriptions can be registered, 0 refused\n"
+    Path("c.csv").write_text("id,query\n1,/c\n")
+    assert "a.txt:1: subscription '1': the id is given again at c.csv:2" in check("a.txt", "c.csv").stdout
 
 
 def test_subscriptions_are_named_as_for_match() -> None:

@@ -74,12 +74,12 @@ def test_hidden_xml_files_are_named():
 
 
 def test_repeated_ids() -> None:
-    Path("r.txt").write_text("/b\n")
-    arguments = ("-s", "q.txt", "-s", "r.txt")
+    Path("r.csv").write_text("id,query\n1,/b\n")
+    arguments = ("-s", "q.txt", "-s", "r.csv")
     assert match(*arguments, "in") == ([("1", "duplicate_id")], "", codes.REFUSED)
     shown = sardonyx("match", *arguments, "in").stderr
     assert "q.txt:1" in shown
-    assert "r.txt:1" in shown
+    assert "r.csv:2" in shown
     assert sardonyx("index", "build", *arguments, "-o", "q.sdx").exit_code == codes.REFUSED
     explained = sardonyx("explain", *arguments, "--subscription-id", "1", "in/a.xml")
     assert explained.exit_code == codes.NOTHING

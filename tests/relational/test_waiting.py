@@ -108,10 +108,12 @@ def test_a_subscription_that_gets_a_delay_is_not_told_twice(store: Store, tmp_pa
     assert told(store) == {("1", "a"): 1}
 
 
-def test_an_area_is_not_ignored(store: Store) -> None:
-    """Outside the service, a match of a current or former subscription with an area is a dead letter."""
+@pytest.mark.parametrize("field", ["area", "once_per"])
+def test_an_area_or_once_per_is_not_ignored(store: Store, field: str) -> None:
+    """Outside the service, a match of a current or former subscription with such a field is a dead letter."""
     square = '{"type": "Polygon", "coordinates": [[[0, 0], [1, 0], [1, 1], [0, 1], [0, 0]]]}'
-    store.register_many([("here", "/a"), ("gone", "/a"), ("other", "/b")], delivery=Delivery(area=square), delay=SOON)
+    delivery = Delivery(area=square) if field == "area" else Delivery(once_per="/a/@id")
+    store.register_many([("here", "/a"), ("gone", "/a"), ("other", "/b")], delivery=delivery, delay=SOON)
     store.register_many([("anywhere", "/a")], delay=SOON)
     store.publish([Document("1", "<a/>")], store.broker())
     store.unregister(["gone"])

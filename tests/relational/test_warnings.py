@@ -71,12 +71,13 @@ def test_dead_letters_name_their_documents(installed: Store, warnings_of: Warnin
 
 
 @pytest.mark.parametrize(("delay", "is_removed"), [(None, False), (SOON, False), (SOON, True)])
-def test_an_area_is_not_ignored(
-    installed: Store, warnings_of: Warnings, database: str, delay: timedelta | None, is_removed: bool
+@pytest.mark.parametrize("field", ["area", "once_per"])
+def test_an_area_or_once_per_is_not_ignored(
+    installed: Store, warnings_of: Warnings, database: str, delay: timedelta | None, is_removed: bool, field: str
 ) -> None:
-    area = {"type": "Point", "coordinates": [10, 50]}
+    value = json.dumps({"type": "Point", "coordinates": [10, 50]}) if field == "area" else "/a/@id"
     installed.register_many([("near", "/a"), ("other", "/b")], delay=delay)
-    sql(database, f"UPDATE subscription SET area = '{json.dumps(area)}' WHERE subscription_id <> 'all'")
+    sql(database, f"UPDATE subscription SET {field} = '{value}' WHERE subscription_id <> 'all'")
     update(installed)
     warnings_of(INSERT, "alert", b"<a/>")
     if is_removed:

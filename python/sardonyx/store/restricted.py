@@ -6,11 +6,12 @@ from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
 
-from sardonyx.model import DeadLetter, Notification
+from sardonyx.model import DeadLetter
 from sardonyx.store import tables
+from sardonyx.store.matching import Matches
 from sardonyx.subscriptions.restrictions import RESTRICTIONS, unapplied
 
-__all__ = ["read_restricted", "withheld"]
+__all__ = ["read_restricted", "withhold"]
 
 
 def read_restricted(connection: sa.Connection, fields: Sequence[str] = RESTRICTIONS) -> dict[str, str]:
@@ -23,13 +24,14 @@ def read_restricted(connection: sa.Connection, fields: Sequence[str] = RESTRICTI
     }
 
 
-def withheld(
-    notifications: Sequence[Notification], restricted: Mapping[str, str]
-) -> tuple[list[Notification], list[DeadLetter]]:
-    """The notifications of subscriptions that are not `restricted`, and a dead letter for each of the others."""
+def withhold(matches: Matches, restricted: Mapping[str, str]) -> list[DeadLetter]:
+    """Replace each notification of a `restricted` subscription with a dead letter, and return these letters."""
     letters = [
         DeadLetter("unsupported", unapplied(field), document_id=each.document_id, subscription_id=each.subscription_id)
-        for each in notifications
+        for each in (matches.notifications if restricted else ())
         if (field := restricted.get(each.subscription_id))
     ]
-    return [each for each in notifications if each.subscription_id not in restricted], letters
+    if letters:
+        matches.notifications = [each for each in matches.notifications if each.subscription_id not in restricted]
+        matches.letters = [*matches.letters, *letters]
+    return letters

@@ -40,7 +40,7 @@ from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.reference_data.lookups import Declared, Lookups
 from sardonyx.store.reference_data.matcher import LookupMatcher
 from sardonyx.store.reference_data.matcher import notifications as notifications_of
-from sardonyx.store.restricted import read_restricted, withheld
+from sardonyx.store.restricted import read_restricted, withhold
 from sardonyx.store.revisions import revisions_among
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
 from sardonyx.store.unstorable import storable_notifications
@@ -256,9 +256,7 @@ class Store(Database):
             new = [document for document in run if key(document) in unseen and refusal(document, charset) is None]
             unseen.difference_update(map(key, new))
             found = _Prematched(new, publisher, self.notification_ids, with_lookups)
-            found.matches.notifications, unapplied = withheld(found.matches.notifications, self._restricted)
-            found.matches.letters += unapplied
-            self._losses.unstored(unapplied)
+            self._losses.unstored(withhold(found.matches, self._restricted))
             matched.append((run, found))
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
@@ -285,11 +283,10 @@ class Store(Database):
         version = self.version
         matches = Matches.of(report := broker.advance(time))
         if matches.notifications or matches.letters:
-            with self.reading() as connection:
-                matches.notifications, unapplied = withheld(matches.notifications, read_restricted(connection))
-            matches.letters += unapplied
             if with_lookups := self._lookup_matcher(broker.settings, version):
                 with_lookups.add_to(matches, [], broker.notification_ids)
+            with self.reading() as connection:
+                self._losses.unstored(withhold(matches, read_restricted(connection)))
             with self.writing(publishes=True) as connection:
                 PublishTransaction(connection, PublishPolicy(), version).advance(matches)
         written, unstorable = storable_notifications(charset_of(self.engine.dialect), matches.notifications)

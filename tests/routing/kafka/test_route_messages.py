@@ -9,6 +9,7 @@ from click.testing import CliRunner
 from sardonyx.cli import main, route_subscriptions
 from sardonyx.routing.kafka.admin.check import check
 from sardonyx.routing.kafka.admin.propagation import wait_in_force
+from sardonyx.routing.kafka.admin.state import registered
 from tests.routing.kafka_sites import Sites
 
 
@@ -28,3 +29,20 @@ def test_the_count_to_go_and_the_changed_links(cluster, tmp_path, monkeypatch):
         f"the workers of {a} last ran with other `links`: {changes}",
         f"{b} has different `links`: {changes}",
     ]
+
+
+def test_a_switch_removes_and_a_text_file_replaces_no_line(cluster, tmp_path):
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+
+    def subscribe(name, text):
+        (tmp_path / name).write_text(text)
+        command = ["route", "subscribe", str(sites.files["a"]), "-s", str(tmp_path / name), "--timeout", "0"]
+        output = CliRunner().invoke(main, command).output
+        broker = registered(sites.settings["a"])
+        return {name: broker[name].query for name in broker}, output
+
+    assert subscribe("x.txt", "/a\n/b")[0] == {"1": "/a", "2": "/b"}
+    queries, output = subscribe("y.txt", "/c")
+    assert (queries["1"], "another query already has the id '1'" in output) == ("/a", True)
+    queries, output = subscribe("off.csv", "id,query,enabled\n1,/a,no\n3,/c,no")
+    assert (queries, "1 subscription switched off" in output) == ({"2": "/b"}, True)

@@ -194,6 +194,8 @@ def test_a_stream_joins_what_a_stateful_operator_gives_without_input_and_may_tur
         (documents("later", [0], 9000), None),
     ]:
         add_files(tmp_path / "in", batch)
+        if write_joined is None:
+            publish_generation(Oracle(SETTINGS).broker, tmp_path / "g")
         each = match_each_batch(
             tmp_path / "g", tmp_path / "state", lambda rows, _: written.extend(it.document_id for it in rows.collect()),
             **COLUMNS, timestamp="time", write_joined=write_joined, joins=SETTINGS,

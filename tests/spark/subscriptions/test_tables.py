@@ -125,6 +125,7 @@ def test_tables_of_delta_lake(tmp_path, repository):
 
 @pytest.mark.spark
 @pytest.mark.soak
+@pytest.mark.xfail(reason="Spark 4.3 refuses the catalog of this runtime", raises=AssertionError, strict=True)
 def test_tables_of_iceberg(tmp_path, repository):
     """Iceberg has no runtime for Spark 4.3, so this uses its newest one."""
     check_lake("iceberg", ("org.apache.iceberg", "iceberg-spark-runtime-4.1_2.13", "1.12.0"), tmp_path, repository)
