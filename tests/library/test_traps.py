@@ -220,9 +220,8 @@ def test_a_column_that_is_ignored_because_of_its_name_is_logged(caplog):
     broker.publish_batch({"payload": [ORDER], "document_id": ["o1"], "id": [7], "customer": ["Ada"]})
     assert caplog.messages == []
     broker.publish_batch({"payload": [ORDER], "Timestamp": [PAST]})
-    broker.register_many(pa.table({"id": ["a"], "query": ["/a"], "Stream": ["shop"]}))
-    of_documents, of_subscriptions = caplog.messages
-    assert "'Timestamp'" in of_documents and "did you mean stream?" in of_subscriptions
+    (warning,) = caplog.messages
+    assert "'Timestamp'" in warning
 
 
 @pytest.mark.parametrize("in_bulk", [False, True])

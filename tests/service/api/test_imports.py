@@ -317,9 +317,9 @@ def test_filters_that_are_only_words_get_one_warning(client: TestClient) -> None
 @pytest.mark.parametrize(
     ("kind", "template"), [(CSV, "id,query,{}\ns,/a,{}\n"), (LINES, '{{"id": "s", "query": "/a", "{}": {}}}')]
 )
-def test_only_an_ignored_switch_gets_a_warning(client: TestClient, kind: str, template: str) -> None:
-    assert send(client, kind, template.format("enabled", "true"))["warnings"] == []
-    (warning,) = send(client, kind, template.format("enabled", "false"))["warnings"]
-    assert "still match: 1, such as 's'. Set their field 'paused' to true" in warning
+def test_any_switch_pauses_and_resumes(client: TestClient, kind: str, template: str) -> None:
+    for value, is_paused in (("false", True), ("true", False)):
+        assert send(client, kind, template.format("enabled", value))["warnings"] == []
+        assert exported(client)["s"]["paused"] is is_paused
     assert send(client, kind, template.format("paused", "true"))["warnings"] == []
     assert exported(client)["s"]["paused"] is True

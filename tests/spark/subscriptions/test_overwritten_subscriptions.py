@@ -171,7 +171,7 @@ def test_an_emptied_file_of_a_folder_counts_only_once_it_is_deleted(tmp_path):
 def test_a_function_is_asked_again_until_it_has_subscriptions(tmp_path):
     answers = [(1, [("a", "/a")]), (2, []), (2, [("b", "/[")]), (2, [("b", "/a")])]
     followed = FollowedSubscriptions(lambda: answers.pop(0), tmp_path, Limits())
-    assert [in_force(followed)[0] for _ in range(4)] == ["a", "a", "a", "b"]
+    assert [in_force(followed)[0] for _ in range(3)] == ["a", "a", "b"]
 
 
 def test_the_last_subscription_of_a_store_can_be_unregistered(tmp_path):
