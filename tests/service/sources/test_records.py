@@ -18,8 +18,10 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.kafka.records import Received
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
+from sardonyx.service.connectors import folder
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.contracts import Message
+from sardonyx.service.sources import memory
 from sardonyx.store.once import digest_of
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
@@ -441,6 +443,59 @@ def test_a_file_under_the_name_of_a_file_that_has_left_is_new(tmp_path, leaving,
                 done.unlink()
             await folder_poller(service, "s", file.parent.rename(tmp_path / "moved")).look()
             assert len(stored(service)) == 4
+        await service.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"record": "situation"}, {"record": "situation", "skip_repeated_records": True}]
+)
+@pytest.mark.parametrize("leaving", ["moved", "deleted", "forgotten"])
+def test_a_file_that_is_restored_with_its_time_in_whole_seconds_is_not_new(tmp_path, leaving, options, monkeypatch):
+    (file := tmp_path / "in" / "a.xml").parent.mkdir()
+    if leaving == "forgotten":  # as in a large folder whose disk is unmounted
+        monkeypatch.setattr(memory, "_MOST_GONE", 0)
+
+    async def run():
+        service = make(tmp_path)
+        poller = folder_poller(service, "s", file.parent, **options)
+
+        async def look(seconds, *records):
+            file.write_bytes(snapshot(0, *records))
+            os.utime(file, (seconds, seconds))
+            await poller.look()
+            return len(stored(service))
+
+        for seconds in (1.5, 1.5, 1):
+            assert await look(seconds, ONE) == 1
+            if leaving == "moved":
+                file.rename(file.with_name(f"done {len(os.listdir(file.parent))}.xml"))
+            else:
+                file.unlink()
+            await poller.look()
+        assert [await look(1, ONE), await look(2, ONE, TWO)] == [1, 2]
+        await service.close()
+
+    asyncio.run(run())
+
+
+def test_a_published_file_that_becomes_unreadable_is_no_problem(tmp_path, monkeypatch):
+    (file := tmp_path / "in" / "a.xml").parent.mkdir()
+    file.write_bytes(ONE)
+    os.utime(file, (1, 1))
+
+    def refuse(*_):
+        raise PermissionError(13, "Permission denied")
+
+    async def run():
+        service = make(tmp_path)
+        poller = folder_poller(service, "s", file.parent)
+        await poller.look()
+        file.chmod(0)
+        monkeypatch.setattr(folder, "open", refuse, raising=False)  # root could still read it
+        await poller.look()
+        assert (len(stored(service)), poller.memory.failures) == (1, 0)
         await service.close()
 
     asyncio.run(run())

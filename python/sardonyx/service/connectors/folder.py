@@ -31,7 +31,7 @@ from sardonyx.model import Document
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.publishing.intake.seen_records import SnapshotMembers, SnapshotRecords, root_digest
-from sardonyx.service.connectors.reused_names import ReusedNames
+from sardonyx.service.connectors.reused_names import MOVED, ReusedNames
 from sardonyx.service.contracts.sources import MessageBatch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.name_prefixes import prefix_of
@@ -53,8 +53,6 @@ _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
-_MOVED = "- -"
-"""Replaces size and time in the mark of a name whose file is now known under another name."""
 _logger = logging.getLogger("sardonyx")
 _UNREAD = "/"
 """Begins the key of the mark of a file or folder that the first poll could not read. No file's name does."""
@@ -133,7 +131,7 @@ class FolderSource(Source):
     A file is published when it is well-formed, so that nobody sees half of one. If it changes later, it is published
     again; of an archive or a dump, only the documents that are new. A file that is moved or renamed within the
     folder is not, and a later file under its name is new. Names that start with a dot are left out: programs write
-    there what they rename when it is complete.
+    a file under such a name, and rename it when it is complete.
     """
 
     timeout_seconds = None  # listing a large folder, or reading one large member of an archive, takes its time
@@ -163,7 +161,7 @@ class FolderSource(Source):
         if self._compares_members:
             self._seen = SnapshotMembers(own, key, has_events=True)
         self._without_baseline: list[str] | None = None if has_events and self._seen is not None else []
-        """The published files that `_read_baselines` has still to read, the latest last; None until that is known."""
+        """The published files that `_read_baselines` must still read, the latest last; None before its first call."""
         self._context = context
         self._names: ReusedNames | None = None
         """None in a stream without events, and until `_prefix` is known."""
@@ -192,7 +190,9 @@ class FolderSource(Source):
             self._prefix = await asyncio.to_thread(self._load_prefix)
             self._names = ReusedNames(self._context, self._prefix)
             self._load_prefix = None
-        known, started, self._fault = self._memory.items, time.monotonic(), None
+        known = self._memory.items
+        started = time.monotonic()
+        self._fault = None
         found, error = await asyncio.to_thread(self._files)
         self._note_touched(found)
         new = [file for file in found.values() if file.name in self._touched or not file.has(known.get(file.name, ""))]
@@ -286,7 +286,7 @@ class FolderSource(Source):
         return names if self._compares_by_file else names[-1:]
 
     def _baseline(self, file: _File) -> Iterator[int]:
-        """Take an unchanged file as the previous snapshot, unless that is known. Yields the bytes read, in steps."""
+        """Take an unchanged file as the previous snapshot, unless it has one. Yields the bytes read, in steps."""
         assert self._seen is not None
         self._seen.discard()
         with suppress(OSError), open(file.path, "rb") as opened:
@@ -334,7 +334,7 @@ class FolderSource(Source):
             if names := left[file.mark].get(content := digest.hexdigest()):
                 name, number = names.pop()
                 if name not in taken:  # another file may have been moved to that name
-                    marks[name] = f"{_MOVED} {content} {number}"
+                    marks[name] = f"{MOVED}{file.mark} {content} {number}"
                 marks[file.name] = f"{file.mark} {content} {number}"
                 taken.add(file.name)
         yield marks
@@ -356,7 +356,7 @@ class FolderSource(Source):
 
     def _has_left(self, name: str) -> bool:
         """Whether the file that was published under a name has been missed, or found under another name."""
-        return self._memory.gone_since(name) < math.inf or self._memory.items.get(name, "").startswith(_MOVED)
+        return self._memory.gone_since(name) < math.inf or self._memory.items.get(name, "").startswith(MOVED)
 
     def _note_touched(self, found: Mapping[str, _File]) -> None:
         """Find the published files whose status has changed since the last look, as it does when they are replaced."""
@@ -365,10 +365,10 @@ class FolderSource(Source):
             looked_at = self._memory.succeeded_at
             since = math.inf if looked_at is None else looked_at.timestamp() - _PATIENCE_SECONDS
             changed = {name for name, moment in listed.items() if moment > since}
+        elif listed == self._listed_at:
+            changed = set()
         else:
-            changed = (
-                set() if listed == self._listed_at else {name for name, _ in listed.items() - self._listed_at.items()}
-            )
+            changed = {name for name, _ in listed.items() - self._listed_at.items()}
         self._touched = {name for name in self._touched | changed if name in found and name in self._memory.items}
         self._listed_at = listed
 
@@ -423,7 +423,8 @@ class FolderSource(Source):
 
     def _batches(self, files: Sequence[_File]) -> Iterator[_Batch]:
         """The files that are complete. Each batch takes a bounded time to read, so that polling can be stopped."""
-        self._batch, size = _Batch(), 0
+        self._batch = _Batch()
+        size = 0
         if self._seen is not None:
             self._seen.discard()
         if self._names is not None:
@@ -437,10 +438,16 @@ class FolderSource(Source):
                 for read in self._read(file):
                     if (size := size + read) > _BYTES:
                         yield self._batch
-                        self._batch, size = _Batch(), 0
+                        self._batch = _Batch()
+                        size = 0
             except FileNotFoundError:
                 continue
             except OSError as fault:
+                if isinstance(fault, PermissionError) and file.has(self._memory.items.get(file.name, "")):
+                    # A published file has lost its permissions. Getting them back will touch it again.
+                    self._touched.discard(file.name)
+                    del self._unfinished[file.name]
+                    continue
                 # It is tried again at the next look, and keeps back no other file.
                 self._fault = f"{file.path}: {fault.strerror}"
                 self._unread.add(file.name)
@@ -460,19 +467,23 @@ class FolderSource(Source):
         if known.is_broken and has_time:
             return
         # Size, time, hash, and the last number of a document when that was published.
-        *_, published, number = (mark := self._memory.items.get(file.name, "")).rjust(3).split(" ")
+        mark = self._memory.items.get(file.name, "")
+        *_, published, number = mark.rjust(3).split(" ")
         with open(file.path, "rb") as opened:
             content, kept, unchanged = yield from self._inspect(opened, has_time, published)
             known.is_broken = content is None
             if content is None:
                 return
-            if self._names is not None and self._has_left(file.name) and not (file.has(mark) and content == published):
+            new_mark = f"{file.mark} {content}"
+            is_same = self._names is not None and self._names.is_same_file(file.name, mark, new_mark)
+            if self._names is not None and self._has_left(file.name) and not is_same:
                 self._forget_parts([file.name])
                 self._names.renew(file.name, mark)
                 published = ""
                 unchanged = 0
             position = self._position(file.name)
-            if content != published:
+            # The parts of a forgotten file that returns are read only for the comparison with its next version.
+            if content != published and (not is_same or (self._seen is not None and self._compares_by_file)):
                 if _mark(os.fstat(opened.fileno())) != file.mark:
                     return  # it is being written again
                 opened.seek(0)
@@ -486,7 +497,7 @@ class FolderSource(Source):
                 items = islice(kept or self._reader.items(opened, file.path, self._warn), unchanged, None)
                 message = None
                 for message, is_new in self._unseen(position, whole, items, root):
-                    if is_new:
+                    if is_new and not is_same:
                         self._batch.messages.append(message)
                         self._batch.position = position
                     yield size_of(message.payload)
@@ -495,7 +506,7 @@ class FolderSource(Source):
                     text = f"the file {file.name!r} has no element {self._record!r}, so nothing of it is published"
                     self._reporter.event("source-loss", text, cause="no record", logs=False)
         del self._unfinished[file.name]
-        self._batch.marks[file.name] = f"{file.mark} {content}"
+        self._batch.marks[file.name] = new_mark
 
     def _warn(self, warning: str) -> None:
         if not (is_about_no_record(warning) and self._seen is not None and self._seen.has_previous):
