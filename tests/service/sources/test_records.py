@@ -18,7 +18,6 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.kafka.records import Received
 from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
-from sardonyx.service.connectors import folder
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.contracts import Message
 from sardonyx.service.sources import memory
@@ -493,7 +492,8 @@ def test_a_published_file_that_becomes_unreadable_is_no_problem(tmp_path, monkey
         poller = folder_poller(service, "s", file.parent)
         await poller.look()
         file.chmod(0)
-        monkeypatch.setattr(folder, "open", refuse, raising=False)  # root could still read it
+        # The user root could still read the file.
+        monkeypatch.setattr("sardonyx.service.connectors.folder.open", refuse, raising=False)
         await poller.look()
         assert (len(stored(service)), poller.memory.failures) == (1, 0)
         await service.close()
