@@ -7,15 +7,18 @@ import json
 import pytest
 
 from sardonyx import Broker, Document, routing
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.kafka.records import Received
 from sardonyx.profiles import Profile
 from sardonyx.routing.kafka.data.outbox import route
 from sardonyx.routing.records import SERVICE
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.site.naming import ExportedIds, without_prefix
+from tests.support import feeds
 
 ALERT = b'<alert xmlns="urn:oasis:names:tc:emergency:cap:1.2"><identifier>flood-1</identifier></alert>'
 URL = "http://localhost/door.xml"
+SHOWN = shown_url(URL)
 
 
 def exported(service_id, name, stream):
@@ -34,7 +37,9 @@ def test_made_ids_differ_at_a_site_and_return_to_their_service():
     router = routing.Router("a", routing.Sites([("a", "a")]), Broker())
     router.broker.register("all", "/*")
     made = [(name, "topic") for name in ("doors-0-7", "doors-0-7#2", "other/doors-11-0")]
-    made += [("doors-0-7", "by-header"), ("any-0-7", "job"), (URL, "polled"), (f"{URL}#3", "polled")]
+    made += [("doors-0-7", "by-header"), ("any-0-7", "job")]
+    made += [(SHOWN + suffix, "polled") for suffix in ("", "#3", "#1700000000#2", "#3!/a.xml")]
+    made += [("http://localhost/", "added-feed")]
     made += [("monday/1.xml", "folder"), ("1.xml", "alerts")]
     for name, stream in made:
         records = [
@@ -48,12 +53,25 @@ def test_made_ids_differ_at_a_site_and_return_to_their_service():
         assert returned == [name, f"second/{name}"]
 
 
+def test_the_id_of_a_polled_document_gets_the_prefix(tmp_path):
+    async def test(service, poller, site):
+        site.put("/feed", "<door/>")
+        await poller.look()
+        (document,) = feeds.stored(service)
+        sources = {"s": service.settings.streams["s"].sources}
+        ids = ExportedIds("first", sources, lambda _: None)
+        assert ids.of(Document(document.document_id, b"<door/>", "s")) == f"first/{document.document_id}"
+
+    feeds.run(tmp_path, test, None)
+
+
 @pytest.mark.parametrize(
     ("name", "stream"),
     [
         ("INV-20-17", "topic"),
         ("INV-2026-17", "job"),
-        (f"{URL}#0a1b2c3d", "polled"),
+        (f"{SHOWN}#0a1b2c3d", "polled"),
+        (URL, "polled"),
         ("flood-1", "alerts"),
         ("1.xml", "put"),
     ],

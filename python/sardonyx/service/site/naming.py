@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from itertools import chain
 
 from sardonyx.kafka.records import Received
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import facts_of
-from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.folder import FolderSettings
 from sardonyx.service.connectors.kafka.settings import TopicSettings
 from sardonyx.service.connectors.pipeline import JobSettings
@@ -19,15 +19,16 @@ __all__ = ["ExportedIds", "without_prefix"]
 
 _POSITION = r"(~[0-9a-f]{8})?-(0|[1-9]\d{0,2})-(0|[1-9]\d*)([#!].*)?"
 """Follows the topic in the id of a Kafka record, or of a document in that record."""
-_IN_RESPONSE = r"(!.*|#\d{1,9})?"
-"""Follows a polled URL in an id that has no hash of the content."""
+_POLLED = r"(?i:https?)://[^/?#]*(/(\*\*\*[0-9a-f]{8})?)?(#\d{1,15})*(!.*)?"
+"""The `shown_url` of a polled source, with the numbers of a file or record, or a member's name, but without a hash of
+the content."""
 
 
 class ExportedIds:
     """Puts the service's id before an id that is made from a Kafka position, a file's name or a polled URL.
 
     Another service may make the same id for another document. All other ids are stated, random, or cover the content.
-    The store does not say where an id comes from, so the settings of the sources decide.
+    The store does not say where an id comes from, so its form and the settings of the sources decide.
     """
 
     def __init__(
@@ -39,14 +40,14 @@ class ExportedIds:
         """`sources` are by stream."""
         self._prefix = _prefix(service_id)
         self._profile_of = profile_of
-        # The header `stream` can send a record to any stream.
-        topics = {str(each.topic) for its in sources.values() for each in its if isinstance(each, TopicSettings)}
+        # The header `stream` can send a record to any stream, and the settings lack the feeds that the API adds.
+        topics = {str(each.topic) for each in chain(*sources.values()) if isinstance(each, TopicSettings)}
         positions = [f"([^/]+/)?{re.escape(topic)}{_POSITION}" for topic in sorted(topics)]
-        self._in_any_stream = re.compile("|".join(positions) or "(?!)", re.DOTALL)
+        self._in_any_stream = re.compile("|".join([*positions, _POLLED]), re.DOTALL)
         self._by_stream = {
             stream: re.compile("|".join(patterns), re.DOTALL)
-            for stream, its in sources.items()
-            if (patterns := [pattern for each in its if (pattern := _pattern(each))])
+            for stream, of_stream in sources.items()
+            if (patterns := list(filter(None, map(_pattern, of_stream))))
         }
 
     def of(self, document: Document) -> str:
@@ -75,9 +76,7 @@ def _prefix(service_id: str) -> str:
 
 
 def _pattern(source: SourceSettings) -> str | None:
-    """Matches the ids that a source makes in its stream."""
+    """Matches the ids that a folder or a Spark job makes in its stream."""
     if isinstance(source, FolderSettings):
         return ".*"
-    if isinstance(source, JobSettings):
-        return rf"[\w.-]+{_POSITION}"
-    return re.escape(source.name) + _IN_RESPONSE if isinstance(source, PolledSettings) else None
+    return rf"[\w.-]+{_POSITION}" if isinstance(source, JobSettings) else None
