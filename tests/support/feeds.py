@@ -93,9 +93,9 @@ class Poller:
         assert self.runner.memory is not None
         return self.runner.memory
 
-    async def look(self) -> timedelta:
-        """Poll once; returns the wait until the next poll."""
-        if self.runner.memory is None:
+    async def look(self, *, restarts: bool = False) -> timedelta:
+        """Poll once; returns the wait until the next poll. A source that `restarts` knows only the stored state."""
+        if restarts or self.runner.memory is None:
             await self.runner.open()
         return timedelta(seconds=await self.runner.read())
 

@@ -137,7 +137,7 @@ def test_the_records_behind_the_links_of_a_polled_list_are_one_snapshot(tmp_path
                 for name in names:
                     it.file(name, snapshot(0, *map(records.get, name[1:])))
                 it.site.put("/latest", json.dumps([{"xml": f"{url}/data/{name}"} for name in names]).encode())
-                await Poller(it.service, "s", settings).look()
+                await Poller(it.service, "s", settings).look(restarts=True)
             assert it.documents() == [ONE, TWO, THREE, THREE if "moves" in case else ONE]
             assert it.requests("m23") <= 1
 
@@ -145,7 +145,7 @@ def test_the_records_behind_the_links_of_a_polled_list_are_one_snapshot(tmp_path
 
 
 @pytest.mark.parametrize("record", [None, "situation"])
-def test_the_files_of_a_polled_list_do_not_notify_again_after_an_upgrade(tmp_path, record):
+def test_the_files_of_a_polled_list_do_not_notify_again_after_an_upgrade(tmp_path, record, monkeypatch):
     async def test():
         async with following(tmp_path) as it:
             url = it.site.url
@@ -155,7 +155,10 @@ def test_the_files_of_a_polled_list_do_not_notify_again_after_an_upgrade(tmp_pat
                 for name in names:
                     it.file(name, files[name[0]])
                 it.site.put("/latest", json.dumps([{"xml": f"{url}/data/{name}"} for name in names]).encode())
-                await Poller(it.service, "s", settings).look()
+                with monkeypatch.context() as patch:
+                    if not poll:  # ids had the whole URL
+                        patch.setattr("sardonyx.service.connectors.feed.source.shown_url", str)
+                    await Poller(it.service, "s", settings).look(restarts=True)
                 if not poll:
                     sql(tmp_path / "data" / "sardonyx.db", "DELETE FROM sardonyx_seen")
             assert it.documents() == [ONE, TWO, THREE]

@@ -97,7 +97,7 @@ def test_the_alert_of_an_edited_entry_is_compared_with_its_latest_version(tmp_pa
             for title, alert in zip(titles, (OPEN, CLOSED, OPEN, CLOSED, CLOSED), strict=True):
                 site.put("/alert", alert)
                 site.put("/", rss(f"<item><guid>1</guid><title>{title}</title><link>{site.url}/alert</link></item>"))
-                await Poller(service, "s", FeedSettings(feed=site.url)).look()
+                await Poller(service, "s", FeedSettings(feed=site.url)).look(restarts=True)
         assert [service.document(each.number).payload for each in stored(service)] == [OPEN, CLOSED] * 2
         await service.close()
 
@@ -423,7 +423,7 @@ def test_a_file_under_the_name_of_a_file_that_has_left_is_new(tmp_path, leaving,
                 payload = snapshot(0, *records)
                 file.write_bytes(json.dumps({"x": payload.decode()}).encode() if "extract" in options else payload)
                 os.utime(file, (seconds, seconds))
-            await folder_poller(service, "s", file.parent, **options).look()
+            await folder_poller(service, "s", file.parent, **options).look(restarts=True)
             return len(stored(service))
 
         for day in (1, 2):
@@ -463,7 +463,7 @@ def test_a_file_that_is_restored_with_its_time_in_whole_seconds_is_not_new(tmp_p
         async def look(seconds, *records):
             file.write_bytes(snapshot(0, *records))
             os.utime(file, (seconds, seconds))
-            await poller.look()
+            await poller.look(restarts=seconds == 1)
             return len(stored(service))
 
         for seconds in (1.5, 1.5, 1):
@@ -512,7 +512,7 @@ def test_a_file_that_is_replaced_with_equal_size_and_time_is_noticed(tmp_path, r
             (written := tmp_path / "next").write_bytes(payload)
             os.utime(written, (1, 1))
             written.replace(file)
-            await (folder_poller(service, "s", file.parent) if restarts else poller).look()
+            await poller.look(restarts=restarts)
         assert [service.document(each.number).payload for each in stored(service)] == [ONE, TWO]
         await service.close()
 

@@ -349,6 +349,8 @@ class ListedRecords(SnapshotRecords):
 
     unchanged: Collection[str] = ()
     """The messages of the current list that are not read again."""
+    only_remembers = False
+    """Whether the next messages were published by an earlier release, which gave them other ids."""
 
     def save_without_messages(self) -> None:
         """The list has only `unchanged` messages. Other records have left, if the last list was a complete snapshot."""
@@ -377,9 +379,9 @@ class ListedRecords(SnapshotRecords):
         is_new = super()._is_new(digest, record, stored, now)
         if record.listed_as is not None and (row := self._unsaved[""].get(digest)) is not None:
             self._unsaved[""][digest] = row._replace(published_s=digest_of(record.listed_as))
-        if not (record.idempotency_key or "").startswith(self._record_key):
+        if self.only_remembers or not (record.idempotency_key or "").startswith(self._record_key):
             self._reformatted = reformatted
-        return is_new or record.idempotency_key is None
+        return not self.only_remembers and (is_new or record.idempotency_key is None)
 
     def save(self) -> int:
         """The records of the `unchanged` messages stay."""

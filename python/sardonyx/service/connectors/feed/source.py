@@ -258,14 +258,16 @@ class FeedSource(Source):
 
         if records is not None and self._snapshots.has_changed:
             unchanged = [key for key in found if key not in unseen]
-            if unchanged and not self._snapshots.has_previous:  # the store does not know what these messages hold
+            if unchanged and not self._snapshots.has_previous:  # the store lacks the hashes of their records or files
                 old = [each for key in unchanged if (each := message(key, 0)).listed_as]
+                records.only_remembers = True
                 yield MessageBatch(old, policy=FILES, is_backlog=True, records=records, is_whole_snapshot=False)
             records.unchanged = unchanged if has_links else ()
             if not has_links:
                 unseen = {key: unseen.get(key, 0) for key in found}
             if not unseen:
                 await self._work(records.save_without_messages)
+        self._listed_records.only_remembers = False
         yield MessageBatch(
             [message(key, since) for key, since in unseen.items()],
             marks=dict.fromkeys(found, _PUBLISHED),
