@@ -479,7 +479,7 @@ def test_a_file_that_is_restored_with_its_time_in_whole_seconds_is_not_new(tmp_p
     asyncio.run(run())
 
 
-def test_a_published_file_that_becomes_unreadable_is_no_problem(tmp_path, monkeypatch):
+def test_new_permissions_of_a_published_file_cause_no_write_and_no_problem(tmp_path, monkeypatch):
     (file := tmp_path / "in" / "a.xml").parent.mkdir()
     file.write_bytes(ONE)
     os.utime(file, (1, 1))
@@ -491,11 +491,16 @@ def test_a_published_file_that_becomes_unreadable_is_no_problem(tmp_path, monkey
         service = make(tmp_path)
         poller = folder_poller(service, "s", file.parent)
         await poller.look()
+        await push(service, [Message(TWO, "later")])
+        marks = dict(poller.memory.items)
+        file.chmod(0o600)
+        await poller.look()
+        assert poller.memory.items == marks
         file.chmod(0)
         # The user root could still read the file.
         monkeypatch.setattr("sardonyx.service.connectors.folder.open", refuse, raising=False)
         await poller.look()
-        assert (len(stored(service)), poller.memory.failures) == (1, 0)
+        assert (len(stored(service)), poller.memory.failures) == (2, 0)
         await service.close()
 
     asyncio.run(run())

@@ -506,7 +506,10 @@ class FolderSource(Source):
                     text = f"the file {file.name!r} has no element {self._record!r}, so nothing of it is published"
                     self._reporter.event("source-loss", text, cause="no record", logs=False)
         del self._unfinished[file.name]
-        self._batch.marks[file.name] = new_mark
+        if mark.startswith(f"{new_mark} ") and not self._has_left(file.name):
+            self._touched.discard(file.name)  # a change of permissions or owners needs no write to the store
+        else:
+            self._batch.marks[file.name] = new_mark
 
     def _warn(self, warning: str) -> None:
         if not (is_about_no_record(warning) and self._seen is not None and self._seen.has_previous):
