@@ -70,7 +70,7 @@ def with_final_ids(
 def changed_back(documents: Sequence[Document], references: References) -> list[int]:
     """The `Message.since` of each document: the number of the latest version of its id, if it equals an earlier one.
 
-    It is 0 for a new document, and if the latest version is among the documents.
+    The number is 0 for a new document, and if the latest version is among the documents.
     """
     brought = {(each.stream, content_of(each)) for each in documents}
     numbers = []

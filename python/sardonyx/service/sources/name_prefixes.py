@@ -24,17 +24,18 @@ def needs_prefix(context: Context, group: str, name: str, names: Sequence[str]) 
 
 
 def prefix_of(context: Context, group: str, name: str, names: Sequence[str]) -> str:
-    """Eight digits, or none. `names` are the sources of a group, in the order of the settings. It blocks.
+    """Eight hex digits, or "". `names` are the sources of a group, in the order of the settings. It blocks.
 
     The first answer is stored, with the source's position. New sources take over the prefixes of removed sources in
-    their order, since these may have moved. The first source of a group has no prefix.
+    their order, since a removed source may have moved. The first source of a group has no prefix.
     """
     if name not in names:
         return ""
     store = context.shared.store
     key = (PREFIXES, context.stream)
     known = seen.items(store, key, group)
-    if (row := known.get(digest := digest_of(name))) is None:
+    digest = digest_of(name)
+    if (row := known.get(digest)) is None:
         digests = list(dict.fromkeys(map(digest_of, names)))
         removed = [each for each in known if each not in digests and known[each].published_s != _REPLACED]
         removed.sort(key=lambda each: known[each].published_s)
@@ -45,6 +46,6 @@ def prefix_of(context: Context, group: str, name: str, names: Sequence[str]) -> 
         if 0 <= place < len(removed):
             number = known[removed[place]].content
             rows[removed[place]] = Seen(removed[place] % 2**32 + 1, _REPLACED, 0)
-        rows[digest] = row = Seen(number, digests.index(digest), 0)
-        seen.note(store, key, {group: rows})
+        row = Seen(number, digests.index(digest), 0)
+        seen.note(store, key, {group: rows | {digest: row}})
     return f"{row.content - 1:08x}" if row.content else ""

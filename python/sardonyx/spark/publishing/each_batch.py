@@ -126,7 +126,7 @@ class PublishEachBatch:
         self._adopted: str | None = None
         """The last run of a query that `_adopt` has accepted."""
         self._names_in_ids: dict[str, str] = {}
-        """Of the topics that the adopted run has read."""
+        """By topic, the `name_in_ids` of the topics that the adopted run has read."""
         self._before_query = datetime.now(UTC)
         """No later than the start of the query that `follow` gets next."""
         weakref.finalize(self, driver.close)

@@ -71,7 +71,7 @@ class Snapshots:
         return {key: last if former[key] in remembered else 0 for key in new if former[key] not in present}
 
     def named(self, new: Mapping[str, Document], since: Mapping[str, int]) -> list[Document]:
-        """The documents, with a longer id for each that returns. With a stated id, it must have changed back."""
+        """The documents, with longer ids if they return. A stated id gets longer only for a change back."""
         references = self._shared.intake.references
         stated = {key: each for key, each in new.items() if since[key] and has_stated_id(each)}
         new = {**new, **dict(zip(stated, with_returning_ids(list(stated.values()), references), strict=True))}
