@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service import Service
 from tests.service.conftest import make
 from tests.support.formats import HEADER, NEAR, alert, atom, edxl, invoice, sbdh, statement
@@ -99,8 +100,12 @@ def outcomes(service: Service, url: str = "http://") -> defaultdict[str | None, 
     for letter in reversed(service.dead_letters(limit=1000)):
         if letter.document_id:
             words[letter.stream].append(f"{letter.document_id}!{letter.kind}")
-    texts = {stream: abridged(" ".join(own).replace(f"{url}/{stream}", "URL")) for stream, own in words.items()}
-    return defaultdict(str, texts)
+    texts = defaultdict(str)
+    for stream, own in words.items():
+        polled = f"{url}/{stream}"
+        text = " ".join(own).replace(shown_url(polled), "URL").replace(f"{polled}/linked", "URL/linked")
+        texts[stream] = abridged(text)
+    return texts
 
 
 def abridged(text: str) -> str:
