@@ -20,6 +20,7 @@ from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.contracts import Message
+from sardonyx.service.sources import memory
 from sardonyx.store.once import digest_of
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
@@ -96,7 +97,7 @@ def test_the_alert_of_an_edited_entry_is_compared_with_its_latest_version(tmp_pa
             for title, alert in zip(titles, (OPEN, CLOSED, OPEN, CLOSED, CLOSED), strict=True):
                 site.put("/alert", alert)
                 site.put("/", rss(f"<item><guid>1</guid><title>{title}</title><link>{site.url}/alert</link></item>"))
-                await Poller(service, "s", FeedSettings(feed=site.url)).look()
+                await Poller(service, "s", FeedSettings(feed=site.url)).look(restarts=True)
         assert [service.document(each.number).payload for each in stored(service)] == [OPEN, CLOSED] * 2
         await service.close()
 
@@ -422,7 +423,7 @@ def test_a_file_under_the_name_of_a_file_that_has_left_is_new(tmp_path, leaving,
                 payload = snapshot(0, *records)
                 file.write_bytes(json.dumps({"x": payload.decode()}).encode() if "extract" in options else payload)
                 os.utime(file, (seconds, seconds))
-            await folder_poller(service, "s", file.parent, **options).look()
+            await folder_poller(service, "s", file.parent, **options).look(restarts=True)
             return len(stored(service))
 
         for day in (1, 2):
@@ -446,6 +447,65 @@ def test_a_file_under_the_name_of_a_file_that_has_left_is_new(tmp_path, leaving,
     asyncio.run(run())
 
 
+@pytest.mark.parametrize(
+    "options", [{}, {"record": "situation"}, {"record": "situation", "skip_repeated_records": True}]
+)
+@pytest.mark.parametrize("leaving", ["moved", "deleted", "forgotten"])
+def test_a_file_that_is_restored_with_its_time_in_whole_seconds_is_not_new(tmp_path, leaving, options, monkeypatch):
+    (file := tmp_path / "in" / "a.xml").parent.mkdir()
+    if leaving == "forgotten":  # as in a large folder whose disk is unmounted
+        monkeypatch.setattr(memory, "_MOST_GONE", 0)
+
+    async def run():
+        service = make(tmp_path)
+        poller = folder_poller(service, "s", file.parent, **options)
+
+        async def look(seconds, *records):
+            file.write_bytes(snapshot(0, *records))
+            os.utime(file, (seconds, seconds))
+            await poller.look(restarts=seconds == 1)
+            return len(stored(service))
+
+        for seconds in (1.5, 1.5, 1):
+            assert await look(seconds, ONE) == 1
+            if leaving == "moved":
+                file.rename(file.with_name(f"done {len(os.listdir(file.parent))}.xml"))
+            else:
+                file.unlink()
+            await poller.look()
+        assert [await look(1, ONE), await look(2, ONE, TWO)] == [1, 2]
+        await service.close()
+
+    asyncio.run(run())
+
+
+def test_new_permissions_of_a_published_file_cause_no_write_and_no_problem(tmp_path, monkeypatch):
+    (file := tmp_path / "in" / "a.xml").parent.mkdir()
+    file.write_bytes(ONE)
+    os.utime(file, (1, 1))
+
+    def refuse(*_):
+        raise PermissionError(13, "Permission denied")
+
+    async def run():
+        service = make(tmp_path)
+        poller = folder_poller(service, "s", file.parent)
+        await poller.look()
+        await push(service, [Message(TWO, "later")])
+        marks = dict(poller.memory.items)
+        file.chmod(0o600)
+        await poller.look()
+        assert poller.memory.items == marks
+        file.chmod(0)
+        # The user root could still read the file.
+        monkeypatch.setattr("sardonyx.service.connectors.folder.open", refuse, raising=False)
+        await poller.look()
+        assert (len(stored(service)), poller.memory.failures) == (2, 0)
+        await service.close()
+
+    asyncio.run(run())
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_file_that_is_replaced_with_equal_size_and_time_is_noticed(tmp_path, restarts):
     (file := tmp_path / "in" / "a.xml").parent.mkdir()
@@ -457,7 +517,7 @@ def test_a_file_that_is_replaced_with_equal_size_and_time_is_noticed(tmp_path, r
             (written := tmp_path / "next").write_bytes(payload)
             os.utime(written, (1, 1))
             written.replace(file)
-            await (folder_poller(service, "s", file.parent) if restarts else poller).look()
+            await poller.look(restarts=restarts)
         assert [service.document(each.number).payload for each in stored(service)] == [ONE, TWO]
         await service.close()
 
