@@ -133,6 +133,28 @@ def test_a_stream_without_write_joined_refuses_a_join(spark, tmp_path):
         each(batch, 0)
 
 
+def test_a_join_that_is_added_later_stops_neither_a_stream_without_write_joined_nor_its_restart(
+    spark, tmp_path, caplog
+):
+    batch = spark.createDataFrame([("1", "<a/>")], "id string, payload string")
+    rows = [("a", "/a")]
+    counts = []
+
+    def start():
+        def write(matched, _batch_id):
+            counts.append(notification_rows(matched).count())
+
+        return match_each_batch(lambda: (len(rows), rows), tmp_path, write, payload="payload", document_id="id")
+
+    each = start()
+    each(batch, 0)
+    rows.append(("j", "//order->o", "xscl"))
+    each(batch, 1)
+    start()(batch, 2)
+    assert counts == [1, 1, 1]
+    assert caplog.text.count("refused joins: 1") == 2
+
+
 def test_a_missing_store_is_not_created_and_leaves_the_former_subscriptions(tmp_path):
     url = f"sqlite:///{tmp_path}/db/store.db"
     drop(tmp_path / "db", "store.db", "")

@@ -17,7 +17,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
 from sardonyx.fields import GivenFields, given_fields
-from sardonyx.generations import Generation, is_pinned_to_plain_ids, pin, pinned_arrival, unpin
+from sardonyx.generations import Generation, is_pinned_to_plain_ids, pin, pinned_arrival, pinned_batches, unpin
 from sardonyx.notification_ids import FileIds, IdRule, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher
@@ -41,6 +41,7 @@ __all__ = ["EachBatch", "match_each_batch", "open_checkpoint"]
 
 _LOG = logging.getLogger("sardonyx")
 
+_JOINS_REMEDY = "Give write_joined, or remove the joins"
 _STATUS = "sardonyx-status.json"
 
 
@@ -88,7 +89,8 @@ def match_each_batch(
     `write_joined(joined, batch_id)` gets the rows of joins, if there are any. The join state is kept below
     `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless it
     began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters, such as
-    `fields`, are those of `matcher` and `Matcher`. Without `write_joined`, a batch raises `SettingsError` for a join.
+    `fields`, are those of `matcher` and `Matcher`. Without `write_joined`, the first batch of a new checkpoint raises
+    `SettingsError` for a join. Later a join is refused with a warning, and the other subscriptions go on.
 
     While a Kafka source with `maxOffsetsPerTrigger` catches up, joins wait for its slowest partition. If the stream
     has dropped the columns `topic` and `partition`, they wait for the whole backlog. With `maxFilesPerTrigger`, they
@@ -247,15 +249,17 @@ class EachBatch:
             latest, self._problem = self._followed.refresh()
         if self._problem is not None:
             _LOG.warning(self._problem)
-        if not self._joins.is_enabled:
-            refuse_joins(latest, "Give write_joined, or remove the joins")
+        if not self._joins.is_enabled and self.matcher is None and not pinned_batches(self.checkpoint.folder):
+            refuse_joins(latest, _JOINS_REMEDY)
         self._joins.prepare(rows, latest.generation)
         generation = pin(self._followed.directory, self.checkpoint.folder, batch_id)
         # A change that only adds what is refused or left out gives the same generation, with new warnings.
         population = latest if latest.generation == generation else self._followed.population(generation)
         has_plain_ids = is_pinned_to_plain_ids(self.checkpoint.folder, batch_id)
         if self.matcher is None or population != self.matcher._population:
-            problems = population.problems()
+            problems = list(population.problems())
+            if generation.joins and not self._joins.is_enabled:
+                problems.append(f"refused joins: {generation.joins:,}, which this stream cannot run. {_JOINS_REMEDY}")
             for problem in (*population.warnings, *problems, *self._joins.problems(generation, batch_id)):
                 _LOG.warning(problem)
             self._log_change(generation, batch_id)
