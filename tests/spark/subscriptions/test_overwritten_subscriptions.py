@@ -221,3 +221,12 @@ def test_a_typo_leaves_the_previous_query_in_force_and_a_join_its_state(tmp_path
     assert [each.documents for each in broker.publish(Document("second", "<b k='1'/>"))] == [("first", "second")]
     drop(tmp_path, "s.jsonl", lines("f"))
     assert in_force(followed) == ("f", "")
+
+
+def test_refused_rows_keep_their_queries_while_the_only_other_row_is_switched_off(tmp_path):
+    drop(tmp_path, "s.csv", "id,query\na,/a\nb,/b\n")
+    followed = FollowedSubscriptions(tmp_path / "s.csv", tmp_path / "index", Limits())
+    followed.refresh()
+    drop(tmp_path, "s.csv", "id,query,enabled\na,/a,false\nb,/b,\n")
+    population, problem = followed.refresh()
+    assert (list(Broker.load(population.generation.path)), problem) == (["b"], None)

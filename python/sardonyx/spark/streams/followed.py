@@ -159,7 +159,8 @@ class FollowedSubscriptions:
         built = source.build(self._settings, self._defaults)
         names = {name for letter in built.refused if (name := _lasting_id(letter)) and name not in built.broker}
         names -= built.withdrawn
-        if source.is_store or not names or not len(built.broker) or not is_published(self.directory):
+        has_usable_rows = len(built.broker) or built.withdrawn
+        if source.is_store or not names or not has_usable_rows or not is_published(self.directory):
             return built
         try:
             previous = QuietBroker.load(current(self.directory).path, self._settings, mapped=True)
@@ -231,8 +232,8 @@ class FollowedSubscriptions:
             return 0
         if built.writer is not None:
             raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and {built.writer}")
-        is_meant = self._allow_empty or built.withdrawn or (built.has_versions and not built.refused)
-        if not is_meant and not len(built.broker):
+        may_be_empty = self._allow_empty or built.withdrawn or (built.has_versions and not built.refused)
+        if not may_be_empty and not len(built.broker):
             found = f"no valid subscription (the first refused: {built.refused[0]})" if built.refused else "none"
             raise _UnfinishedError(f"{source.name} now has {found}; if that is intended, {_ALLOW_EMPTY}")
         if not self._allow_empty and built.empty_file is not None:
