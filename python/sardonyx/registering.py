@@ -85,6 +85,7 @@ class _SwitchedOff:
         """The ids whose last row so far is off."""
         self.parts: list[Registered] = []
         """All rows so far, including the rows that are off."""
+        self._refused_off: dict[str, None] = {}
 
     @staticmethod
     def rows_on(batch: SubscriptionBatch) -> pa.Array | None:
@@ -96,6 +97,7 @@ class _SwitchedOff:
 
     def apply(self, batch: SubscriptionBatch, rows_on: pa.Array | None, refused: frozenset[int]) -> None:
         """Call it after the `rows_on` of a batch are registered. `refused` has positions among these rows."""
+        self._refused_off |= dict.fromkeys(batch.refused_off)
         if not batch.table.num_rows:
             return
         if rows_on is not None:
@@ -111,6 +113,16 @@ class _SwitchedOff:
         if off := [name for name in is_on if not is_on[name]]:
             self.ids |= dict.fromkeys(off)
             self._index.unregister(off)
+
+    def finish(self) -> None:
+        """Unregister the ids of the refused rows that are off, unless a valid row has the same id."""
+        for part in self.parts if self._refused_off else ():
+            for row, name in enumerate(part.ids.to_pylist()):
+                if row not in part.refused:
+                    self._refused_off.pop(name, None)
+        if self._refused_off:
+            self.ids |= self._refused_off
+            self._index.unregister(list(self._refused_off))
 
 
 def _ids(batch: SubscriptionBatch) -> pa.ChunkedArray:
@@ -189,6 +201,7 @@ def register_batches(
         repeated = replaced(switched_off.parts)
         registered += switched_off.rows - len(repeated) - len(switched_off.ids)
         rejected.extend(repeated)
+    switched_off.finish()
     if hopeless > _NEVER_MATCHING_TOLD:
         note("never_matching", [f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match"])
     cautions.add_unindexed(index, parts)

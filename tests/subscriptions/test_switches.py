@@ -114,6 +114,27 @@ def test_a_field_that_only_the_service_applies_refuses_its_row(source_with, colu
     assert letter.message.startswith(f"only the service applies {field}")
 
 
+@pytest.mark.parametrize("form", ["dicts", "arrow", "jsonl", "json"])
+@pytest.mark.parametrize(
+    "fields", [{"query": "/a", "area": "north"}, {"query": "/a", "paused": "soon"}, {"query": None}]
+)
+def test_a_row_that_is_off_unregisters_although_another_field_is_wrong(tmp_path, form, fields):
+    rows = [{"id": name, "enabled": name == "on", **fields} for name in ("on", "off")]
+    source = pa.Table.from_pylist(rows) if form == "arrow" else rows
+    if form in ("jsonl", "json"):
+        source = tmp_path / f"rules.{form}"
+        source.write_text(json.dumps(rows) if form == "json" else "\n".join(map(json.dumps, rows)))
+    broker = Broker.open({"on": "/a", "off": "/a"})
+    report = broker.register_many(source)
+    assert (broker.match("<a/>"), report.registered, report.switched_off) == (["on"], 0, ("off",))
+
+
+def test_a_valid_row_outranks_a_refused_row_that_is_off():
+    broker = Broker()
+    report = broker.register_many([{"id": "a", "query": "/a"}, {"id": "a", "enabled": False}])
+    assert (list(broker), report.registered, report.switched_off) == (["a"], 1, ())
+
+
 def test_any_switch_turns_a_row_off_and_a_row_may_lack_one():
     rows = [{"id": "a"}, {"id": "b", "enabled": True, "paused": True}, {"id": "c", "enabled": 1, "status": "new"}]
     assert sorted(Broker.open([row | {"query": "/order"} for row in rows])) == ["a", "c"]

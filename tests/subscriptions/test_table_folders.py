@@ -80,3 +80,11 @@ def test_a_column_of_the_file_outranks_its_folder_and_a_partition_may_be_null(ta
     write_part(table, "stream=__HIVE_DEFAULT_PARTITION__/part-0.parquet", "b")
     broker = Broker.open(table)
     assert (broker["a"].stream, broker["b"].stream) == ("bolt", None)
+
+
+def test_an_empty_cell_has_the_value_of_its_folder(table):
+    write_lines(table, "stream=acme/a.csv", "id,query,Stream", "a,/order,", "b,/order,bolt")
+    write_lines(table, "stream=acme/c.jsonl", '{"id": "c", "query": "/order", "stream": null}')
+    write_lines(table, "paused=true/d.csv", "id,query,paused", "d,/order,")
+    broker = Broker.open(table)
+    assert {name: broker[name].stream for name in broker} == {"a": "acme", "b": "bolt", "c": "acme"}

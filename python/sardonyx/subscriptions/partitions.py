@@ -8,12 +8,24 @@ from pathlib import Path
 from urllib.parse import unquote
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
-from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
+from sardonyx.subscriptions.kinds import SERVICE_FIELDS, SUBSCRIPTIONS
+from sardonyx.subscriptions.switches import is_switch
+from sardonyx.subscriptions.tabular import FIELDS
 from sardonyx.system.folders import with_slashes
 from sardonyx.system.table_logs import table_folder
 
-__all__ = ["Partition", "lacking", "partition_at", "partition_of", "values_in", "with_partition"]
+__all__ = [
+    "Partition",
+    "fields_of",
+    "filling",
+    "lacking",
+    "partition_at",
+    "partition_of",
+    "values_in",
+    "with_partition",
+]
 
 type Partition = Mapping[str, str | None]
 """The value of each column, by the name that its folder has."""
@@ -45,6 +57,21 @@ def partition_of(given: Path, file: Path) -> dict[str, str | None]:
     return values | values_in((file if file.is_dir() else file.parent).relative_to(root).as_posix())
 
 
+def fields_of(partition: Partition) -> dict[str, str | None]:
+    """The values of a partition that are optional fields or switches."""
+    return {
+        name: value
+        for name, value in partition.items()
+        if SUBSCRIPTIONS.field_name(name) in (*FIELDS[2:], *SERVICE_FIELDS) or is_switch(name)
+    }
+
+
+def filling(partition: Partition, columns: Iterable[str]) -> dict[str, str]:
+    """By the name of each column that a partition has too, the value for its empty cells."""
+    values = {SUBSCRIPTIONS.field_name(name).lower(): value for name, value in partition.items()}
+    return {column: value for column in columns if (value := values.get(SUBSCRIPTIONS.field_name(column).lower()))}
+
+
 def lacking(partition: Partition, columns: Iterable[str]) -> dict[str, str | None]:
     """The values of a partition for which there is no column."""
     present = {SUBSCRIPTIONS.field_name(column).lower() for column in columns}
@@ -52,7 +79,12 @@ def lacking(partition: Partition, columns: Iterable[str]) -> dict[str, str | Non
 
 
 def with_partition(table: pa.Table, partition: Partition) -> pa.Table:
-    """A table with a further column for each value of a partition that it lacks."""
+    """A table with the values of a partition, as further columns or in the empty cells of its columns."""
+    fillers = filling(partition, table.column_names)
+    for position, name in enumerate(table.column_names):
+        if name in fillers and not pa.types.is_nested((column := table.column(position)).type):
+            texts = column.cast(pa.string()).fill_null("")
+            table = table.set_column(position, name, pc.if_else(pc.equal(texts, ""), fillers[name], texts))
     for name, value in lacking(partition, table.column_names).items():
         table = table.append_column(name, pa.repeat(pa.scalar(value, pa.string()), table.num_rows))
     return table

@@ -14,8 +14,8 @@ from sardonyx.model import DeadLetter, is_unicode
 from sardonyx.subscriptions import columns, tabular
 from sardonyx.subscriptions.kinds import DELIVERY_FIELDS, SERVICE_FIELDS, SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
-from sardonyx.subscriptions.partitions import Partition, lacking
-from sardonyx.subscriptions.switches import is_switch
+from sardonyx.subscriptions.partitions import Partition, filling, lacking
+from sardonyx.subscriptions.switches import is_switch, says_off
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch
 
 __all__ = ["Record", "from_document", "from_objects"]
@@ -34,6 +34,7 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
         return
     has_warned = False
     for chunk in columns.chunks(records, path, options):
+        refused_off = []
         accepted, lines, extras, letters = [], [], [], []
         for line, value in chunk:
             extra = None
@@ -50,6 +51,8 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
                 if not isinstance(error.subscription_id, str):
                     error.subscription_id = None
                 letters.append(DeadLetter.of(error, source=f"{path}:{line}"))
+                if error.subscription_id and extra and says_off(extra):
+                    refused_off.append(error.subscription_id)
                 continue
             lines.append(line)
             extras.append(extra)
@@ -63,17 +66,19 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
         if used and not has_warned and not options.for_service:
             has_warned = True
             yield from tabular.notices(f"{path}: only the service uses {', '.join(sorted(used))}; ignored here")
-        batch = SubscriptionBatch(table, tuple(letters), columns.places(str(path), lines))
+        locate = columns.places(str(path), lines)
+        batch = SubscriptionBatch(table, tuple(letters), locate, refused_off=tuple(refused_off))
         yield columns.with_controls(batch, cells, options)
 
 
 def _with_partition(value: dict[str, Any], partition: Partition) -> dict[str, Any]:
     """An object with the fields that its folders give. A flag that is no known word stays text, and is refused."""
     added: dict[str, Any] = lacking(partition, value)
+    added |= {name: text for name, text in filling(partition, value).items() if value[name] in (None, "")}
     for name, text in added.items():
         if SUBSCRIPTIONS.field_name(name) in tabular.FLAGS and text is not None:
             added[name] = _FLAGS.get(text.lower(), text)
-    return added | value
+    return value | added
 
 
 def _set_in(extra: dict[str, str]) -> Iterator[str]:

@@ -17,7 +17,7 @@ from sardonyx.subscriptions.columns import is_control, with_controls
 from sardonyx.subscriptions.kinds import DELIVERY_FIELDS, SUBSCRIPTIONS
 from sardonyx.subscriptions.logged import LoggedWarning
 from sardonyx.subscriptions.options import ReadOptions
-from sardonyx.subscriptions.switches import is_status, is_switch
+from sardonyx.subscriptions.switches import is_status, is_switch, says_off
 from sardonyx.subscriptions.tabular import (
     FIELDS,
     Defaults,
@@ -125,16 +125,21 @@ class RowReader:
         accepted: list[Subscription] = []
         letters = []
         controls: dict[str, dict[int, str]] = {}
+        refused_off = []
         for row in rows:
+            cells = None
             try:
                 subscription, cells = (row, None) if isinstance(row, Subscription) else self._read(row)
                 accepted.append(check(subscription))
             except SubscriptionError as error:
                 letters.append(DeadLetter.of(error))
+                if error.subscription_id and says_off(row if isinstance(row, Mapping) else cells or {}):
+                    refused_off.append(error.subscription_id)
                 continue
             for name, cell in cells.items() if cells else ():
                 controls.setdefault(name, {})[len(accepted) - 1] = cell
-        batch = SubscriptionBatch(apply_defaults(table_of(accepted), self._options.defaults), tuple(letters))
+        table = apply_defaults(table_of(accepted), self._options.defaults)
+        batch = SubscriptionBatch(table, tuple(letters), refused_off=tuple(refused_off))
         texts = {
             name: pa.array(map(by_row.get, range(len(accepted))), pa.string()) for name, by_row in controls.items()
         }

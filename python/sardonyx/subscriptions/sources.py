@@ -14,12 +14,12 @@ import pyarrow.compute as pc
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions import columns, lakes, tabular
-from sardonyx.subscriptions.kinds import SERVICE_FIELDS, SUBSCRIPTIONS
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
-from sardonyx.subscriptions.partitions import partition_of
+from sardonyx.subscriptions.partitions import fields_of, partition_of
 from sardonyx.subscriptions.readers import READERS, Reader, is_shared_format, reader_for, why_left_out
 from sardonyx.subscriptions.rows import RowReader
-from sardonyx.subscriptions.switches import Switches, is_switch
+from sardonyx.subscriptions.switches import Switches
 from sardonyx.subscriptions.table_folders import LOCAL_FILES, contents, local_root
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, notices
 from sardonyx.system import folders
@@ -147,12 +147,8 @@ def _contents(folder: str, files: list[str]) -> tuple[list[Path], list[Path]]:
 
 
 def partition_for(given: Path, file: Path) -> dict[str, str | None]:
-    """The columns that matter among those that the folders of one of the `files_of` a path add to its rows."""
-    return {
-        name: value
-        for name, value in partition_of(given, file).items()
-        if SUBSCRIPTIONS.field_name(name) in (*tabular.FIELDS[2:], *SERVICE_FIELDS) or is_switch(name)
-    }
+    """The fields and switches that the folders of a file give to its rows. The file is among `files_of(given)`."""
+    return fields_of(partition_of(given, file))
 
 
 def read(

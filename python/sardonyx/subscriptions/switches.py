@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 
 from sardonyx.subscriptions.tabular import FALSE_WORDS, TRUE_WORDS
 
-__all__ = ["Switches", "is_status", "is_switch"]
+__all__ = ["Switches", "is_status", "is_switch", "says_off"]
 
 _ON_STATES = ("enabled", "active", "activated")
 _OFF_STATES = ("paused", "disabled", "inactive", "deactivated", "suspended", "archived", "deleted")
@@ -51,6 +51,15 @@ def is_status(column: str) -> bool:
     return _meanings(column) is _STATUS
 
 
+def says_off(row: Mapping[Any, object]) -> bool:
+    """Whether any switch of one row is off.
+
+    >>> says_off({"id": "a", "Enabled": False}), says_off({"enabled": "soon"})
+    (True, False)
+    """
+    return any(_meanings(str(column)).get(str(value).strip().lower()) for column, value in row.items())
+
+
 class Switches:
     """Reads the switches of one file, table or cursor. Not thread-safe."""
 
@@ -77,10 +86,10 @@ class Switches:
             meanings = _meanings(column)
             if meanings is _ENABLING and column in self._marked:
                 meanings = _ENABLING | {"": True}
-            says_off = pa.array(map(meanings.get, distinct), pa.bool_()).take(words.indices)
+            column_off = pa.array(map(meanings.get, distinct), pa.bool_()).take(words.indices)
             if not is_status(column):
-                for row in pc.indices_nonzero(pc.and_(says_off.is_null(), texts.is_valid())).to_pylist():
+                for row in pc.indices_nonzero(pc.and_(column_off.is_null(), texts.is_valid())).to_pylist():
                     text = texts[row].as_py().strip()
                     faults[row] = f"{column} is {repr(text[:60]) if text else 'empty'}; it must be true or false"
-            is_off = says_off if is_off is None else pc.coalesce(pc.or_(is_off, says_off), is_off, says_off)
+            is_off = column_off if is_off is None else pc.coalesce(pc.or_(is_off, column_off), is_off, column_off)
         return is_off, faults
