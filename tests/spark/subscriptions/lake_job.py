@@ -1,13 +1,9 @@
-"""Checks of subscriptions in Delta Lake and Iceberg, whose jars need a JVM of their own.
-
-The argument is `delta` or `iceberg`. It prints each check that passes.
-"""
+"""Checks of subscriptions in Delta Lake, whose jars need a separate JVM. It prints each check that passes."""
 
 from __future__ import annotations
 
 import logging
 import shutil
-import sys
 import warnings
 from logging.handlers import BufferingHandler
 from pathlib import Path
@@ -23,17 +19,9 @@ from sardonyx.spark.streams.followed import FollowedSubscriptions
 from tests.spark.spark_support import drop, orders, pairs
 
 SETTINGS = {
-    "delta": {
-        "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
-        "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
-        "spark.databricks.delta.snapshotPartitions": "1",
-    },
-    "iceberg": {
-        "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog",
-        "spark.sql.catalog.lake.type": "hadoop",
-        "spark.sql.catalog.other": "org.apache.iceberg.spark.SparkCatalog",
-        "spark.sql.catalog.other.type": "hadoop",
-    },
+    "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
+    "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
+    "spark.databricks.delta.snapshotPartitions": "1",
 }
 
 
@@ -64,10 +52,7 @@ def _expect(spark, streams: list[FollowedSubscriptions], ids: str) -> None:
 
 
 def _without_spark(folder: Path) -> str:
-    try:
-        return "".join(sorted(Broker.open(folder)))
-    except SubscriptionFileError as error:
-        return "refused" if "may hold removed" in str(error) else str(error)
+    return "".join(sorted(Broker.open(folder)))
 
 
 def delta_is_followed_by_its_version(spark, folder: Path) -> None:
@@ -152,6 +137,11 @@ def delta_with_deletion_vectors_renamed_columns_partitions_and_a_cleaned_log(spa
     assert _streams(table) == {"a": "acme", "c": "bolt"}
 
 
+def a_delta_table_may_be_a_partition_itself(spark, folder: Path) -> None:
+    _rules(spark, "a").write.save(str(folder / "stream=acme"), "delta")
+    assert _streams(folder / "stream=acme") == {"a": "acme"}
+
+
 def a_table_that_the_connector_refuses_is_refused(spark, folder: Path) -> None:
     table = folder / "rules"
     _rules(spark, "a").write.save(str(table), "delta")
@@ -189,65 +179,24 @@ def files_beside_a_table_are_not_lost(spark, folder: Path) -> None:
     assert len(matcher(folder / "rules")) == 2
 
 
-def iceberg_is_followed_by_its_snapshots(spark, folder: Path) -> None:
-    spark.conf.set("spark.sql.catalog.lake.warehouse", str(folder))
-    table = folder / "shop" / "rules"
-    _rules(spark, "abc").writeTo("lake.shop.rules").tableProperty("write.delete.mode", "merge-on-read").create()
-    streams = _following(folder, "table:lake.shop.rules")
-    _expect(spark, streams, "abc")
-    assert _without_spark(table) == _without_spark(table / "data") == "refused"
-    for bare in (table, f"table:iceberg.`{table}`"):
-        with pytest.raises(SubscriptionFileError, match="Give its current metadata file"):
-            matcher(bare)
-    first = spark.table("lake.shop.rules.snapshots").first().snapshot_id
-    spark.read.load(str(table), "iceberg").cache().count()
-    spark.sql("DELETE FROM lake.shop.rules WHERE id = 'b'")
-    _expect(spark, streams, "ac")
-    spark.sql(f"CALL lake.system.rollback_to_snapshot('shop.rules', {first})")
-    _expect(spark, streams, "abc")
-    spark.sql("DROP TABLE lake.shop.rules")
-    _rules(spark, "abcd").writeTo("lake.shop.rules").create()
-    _expect(spark, streams, "abcd")
-
-
-def iceberg_with_delete_files_renamed_columns_partitions_and_expired_snapshots(spark, folder: Path) -> None:
-    spark.conf.set("spark.sql.catalog.other.warehouse", str(folder))
-    writer = _with_customers(spark).coalesce(1).writeTo("other.shop.rules").partitionedBy("customer")
-    writer.tableProperty("write.delete.mode", "merge-on-read").create()
-    spark.sql("DELETE FROM other.shop.rules WHERE id = 'b'")
-    assert spark.table("other.shop.rules.delete_files").count() == 1
-    spark.sql("ALTER TABLE other.shop.rules RENAME COLUMN customer TO stream")
-    spark.sql("CALL other.system.expire_snapshots('shop.rules', TIMESTAMP '2200-01-01')")
-    file = max((folder / "shop/rules/metadata").glob("v?.metadata.json"))
-    assert _streams(file) == dict(spark.table("other.shop.rules").select("id", "stream").collect())
-    assert _streams(file) == {"a": "acme", "c": "bolt"}
-    assert len(matcher(f"table:iceberg.`{file}`")) == 2
-
-
-CHECKS = {
-    "delta": [
-        delta_is_followed_by_its_version,
-        a_delta_table_that_is_replaced_or_changes_while_it_is_read,
-        every_entry_point_reads_a_delta_folder_as_its_table,
-        delta_with_deletion_vectors_renamed_columns_partitions_and_a_cleaned_log,
-        a_table_that_the_connector_refuses_is_refused,
-        a_stream_continues_when_its_folder_becomes_a_delta_table,
-        files_beside_a_table_are_not_lost,
-    ],
-    "iceberg": [
-        iceberg_is_followed_by_its_snapshots,
-        iceberg_with_delete_files_renamed_columns_partitions_and_expired_snapshots,
-    ],
-}
+CHECKS = [
+    delta_is_followed_by_its_version,
+    a_delta_table_that_is_replaced_or_changes_while_it_is_read,
+    every_entry_point_reads_a_delta_folder_as_its_table,
+    delta_with_deletion_vectors_renamed_columns_partitions_and_a_cleaned_log,
+    a_delta_table_may_be_a_partition_itself,
+    a_table_that_the_connector_refuses_is_refused,
+    a_stream_continues_when_its_folder_becomes_a_delta_table,
+    files_beside_a_table_are_not_lost,
+]
 
 if __name__ == "__main__":
-    (lake,) = sys.argv[1:]
-    session = local_session(settings=SETTINGS[lake])
+    session = local_session(settings=SETTINGS)
     warnings.simplefilter("error", UserWarning)
     logged = BufferingHandler(1000)
     logged.setLevel(logging.WARNING)
     logging.getLogger("sardonyx").addHandler(logged)
-    for check in CHECKS[lake]:
+    for check in CHECKS:
         check(session, Path(check.__name__).absolute())
         unexpected = [record.getMessage() for record in logged.buffer]
         assert not unexpected, unexpected

@@ -6,7 +6,9 @@ import os
 import subprocess
 import sys
 import uuid
+from contextlib import closing
 
+import pyarrow as pa
 import pytest
 
 pytest.importorskip("pyspark")
@@ -98,6 +100,47 @@ def test_the_partition_in_a_path_counts(spark, tmp_path):
             assert Broker.load(matcher(given).generation.path)["a"].stream == "acme"
 
 
+def test_a_pattern_may_not_hide_the_streams_of_its_files(spark, tmp_path):
+    write_part(tmp_path, "stream=acme/part-0.parquet", "a")
+    write_part(tmp_path, "stream=bolt/part-0.parquet", "b")
+    assert Broker.load(matcher(f"table:parquet.`{tmp_path}/*=acme`").generation.path)["a"].stream == "acme"
+    for pattern in ("stream=*", "*/*.parquet"):
+        with pytest.raises(SubscriptionFileError, match="differ in the partition 'stream'"):
+            matcher(f"table:parquet.`{tmp_path}/{pattern}`")
+
+
+def test_a_stream_keeps_the_leading_zeros_of_its_folder(spark, tmp_path):
+    write_part(tmp_path, "stream=007/part-0.parquet", "a")
+    write_part(tmp_path, "stream=12/part-0.parquet", "b")
+    broker = Broker.load(matcher(f"table:parquet.`{tmp_path}`").generation.path)
+    assert (broker["a"].stream, broker["b"].stream) == ("007", "12")
+    write_part(tmp_path, "stream=7/part-0.parquet", "c")
+    with pytest.raises(SubscriptionFileError, match="as the same number"):
+        matcher(f"table:parquet.`{tmp_path}`")
+
+
+def test_iceberg_is_followed_through_pyiceberg_and_its_folder_is_refused(spark, tmp_path):
+    catalogs = pytest.importorskip("pyiceberg.catalog.sql")
+    catalog = catalogs.SqlCatalog("lake", uri=f"sqlite:///{tmp_path}/catalog.db", warehouse=tmp_path.as_uri())
+
+    def current():
+        loaded = catalog.load_table("shop.rules")
+        return loaded.metadata_location, loaded
+
+    with closing(catalog):
+        catalog.create_namespace("shop")
+        rows = pa.table({"id": ["a", "b"], "query": ["/order"] * 2})
+        table = catalog.create_table("shop.rules", rows.schema)
+        table.append(rows)
+        followed = FollowedSubscriptions(current, tmp_path / "index", Limits())
+        assert in_force(followed) == "ab"
+        table.delete("id = 'b'")
+        assert (in_force(followed), len(matcher(table.metadata_location))) == ("a", 1)
+    for folder in (tmp_path / "shop/rules", f"table:iceberg.`{tmp_path}/shop/rules`"):
+        with pytest.raises(SubscriptionFileError, match="Give its current metadata file"):
+            matcher(folder)
+
+
 def test_the_logs_of_remote_folders_are_read(tmp_path, monkeypatch):
     remote = MemoryFileSystem(monkeypatch)
 
@@ -120,20 +163,9 @@ def test_the_logs_of_remote_folders_are_read(tmp_path, monkeypatch):
 @pytest.mark.spark
 @pytest.mark.soak
 def test_tables_of_delta_lake(tmp_path, repository):
-    check_lake("delta", ("io.delta", "delta-spark_4.3_2.13", "4.5.0"), tmp_path, repository)
-
-
-@pytest.mark.spark
-@pytest.mark.soak
-@pytest.mark.xfail(reason="Spark 4.3 refuses the catalog of this runtime", raises=AssertionError, strict=True)
-def test_tables_of_iceberg(tmp_path, repository):
-    """Iceberg has no runtime for Spark 4.3, so this uses its newest one."""
-    check_lake("iceberg", ("org.apache.iceberg", "iceberg-spark-runtime-4.1_2.13", "1.12.0"), tmp_path, repository)
-
-
-def check_lake(lake, module, folder, repository):
+    module = ("io.delta", "delta-spark_4.3_2.13", "4.5.0")
     connectors = [str(jar) for jar in jars("-".join(module[1:]), module).glob("*.jar")]
     environment = os.environ | {"SPARK_DIST_CLASSPATH": os.pathsep.join(connectors), "PYTHONPATH": str(repository)}
-    command = [sys.executable, "-m", "tests.spark.subscriptions.lake_job", lake]
-    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
-    assert done.stdout.split() == [check.__name__ for check in CHECKS[lake]], done.stderr[-5000:]
+    command = [sys.executable, "-m", "tests.spark.subscriptions.lake_job"]
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert done.stdout.split() == [check.__name__ for check in CHECKS], done.stderr[-5000:]

@@ -6,10 +6,12 @@ import math
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from posixpath import dirname
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
@@ -24,8 +26,9 @@ from sardonyx.spark.jvm.plans import relisted
 from sardonyx.spark.jvm.table_versions import table_version
 from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.subscriptions.source import Built, Source, withdrawn_in, writer_in
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
 from sardonyx.subscriptions.lakes import is_iceberg_metadata
-from sardonyx.subscriptions.partitions import partition_at, with_partition
+from sardonyx.subscriptions.partitions import fields_of, lacking, partition_at, with_partition
 from sardonyx.subscriptions.table_folders import Table, refusal
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
@@ -135,8 +138,10 @@ class TableSource(Source):
             self._schema = table.schema if is_listed else None
             version = version or sum(rows[_HASH].to_pylist())
             rows = rows.drop_columns(_HASH)
-            if path is not None and path.format in _FILE_FORMATS:  # Spark omits the partitions in the path itself
-                rows = with_partition(rows, _partition_of(path.location))
+            if path is not None and path.format in _FILE_FORMATS:
+                rows = _with_folders(rows, {unquote(dirname(file)) for file in table.inputFiles()}, self.name)
+            elif path is not None:
+                rows = _with_folders(rows, {path.location.rstrip("/")}, self.name)
             built = self._registered(version, rows, settings, defaults)
         is_atomic, writer = False, None
         try:
@@ -203,11 +208,33 @@ class TableSource(Source):
         return table.withColumn(_HASH, sf.xxhash64(sf.to_json(sf.struct("*"))))
 
 
-def _partition_of(location: str) -> dict[str, str | None]:
-    """The partition in the path of a folder or a file. The steps of a pattern have no single value."""
-    folder, _, name = location.rstrip("/").rpartition("/")
-    values = partition_at(f"{folder}/{name}" if "=" in name else folder)
-    return {column: value for column, value in values.items() if not is_glob(value or "")}
+def _with_folders(rows: pa.Table, folders: set[str], name: str) -> pa.Table:
+    """The rows with the fields that their folders give. Raises `SubscriptionFileError` if these are ambiguous.
+
+    Spark omits the partitions that a path or pattern names itself, and reads `stream=007` as the number 7.
+    """
+    partitions = [fields_of(partition_at(folder)) for folder in folders]
+    for column in sorted({column for partition in partitions for column in partition}):
+        values = {partition.get(column) for partition in partitions}
+        is_stream = SUBSCRIPTIONS.field_name(column) == "stream" and column in rows.column_names
+        is_numbered = all(re.fullmatch(r"[+-]?[0-9]+", value) for value in filter(None, values))
+        if is_stream and pa.types.is_integer(rows[column].type) and is_numbered:
+            texts = pa.array(values, pa.string())
+            numbers = pc.utf8_ltrim(texts, "+").cast(rows[column].type)
+            if len(numbers.unique()) < len(numbers):
+                raise SubscriptionFileError(
+                    f"{name}: Spark reads several of its streams as the same number; give the plain path of its folder"
+                )
+            streams = pc.coalesce(texts.take(pc.index_in(rows[column], numbers)), rows[column].cast(pa.string()))
+            rows = rows.set_column(rows.column_names.index(column), column, streams)
+        elif len(values) == 1:
+            rows = with_partition(rows, {column: values.pop()})
+        elif lacking({column: None}, rows.column_names):
+            raise SubscriptionFileError(
+                f"{name}: its files differ in the partition {column!r}, which Spark omits for a pattern; "
+                "give the folder above the partitions"
+            )
+    return rows
 
 
 def _version(table: DataFrame) -> tuple[object, ...] | None:
