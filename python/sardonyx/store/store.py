@@ -85,8 +85,9 @@ class Store(Database):
     """
 
     _caught_up = 0
-    _restricted: Mapping[str, str] = MappingProxyType({})
     """Subscriptions that lost their delay up to this version have got the documents that waited."""
+    _restricted: Mapping[str, str] = MappingProxyType({})
+    """The result of `read_restricted` at that version."""
 
     def __init__(
         self,

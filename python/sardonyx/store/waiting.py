@@ -211,8 +211,8 @@ def _subscriptions(
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
     never = sa.literal(_NEVER, sa.BigInteger)
-    names, no_area = _DELAYED.names[:-2], sa.cast(sa.null(), sa.Text)
-    area = known.area if with_areas else no_area
+    names = _DELAYED.names[:-2]
+    area = known.area if with_areas else sa.cast(sa.null(), sa.Text)
     current = sa.select(*(known.get(name, never) for name in names), area, known.once_per)
     current = current.where(known.delay_seconds.is_not(None), IS_IN_FORCE)
     earlier = sa.select(*(former[name] for name in names), former.area, former.once_per)

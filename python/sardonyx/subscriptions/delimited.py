@@ -67,7 +67,8 @@ def _layout(data: bytes, kind: RowKind) -> _Layout:
                     written = next(csv.reader(lines[at:], delimiter=delimiter))
                     is_plain = delimiter == "," and not any(map(str.strip, lines[:at]))
                     keeps_spaces = is_plain and _has_exact_names(written, kind)
-                    cells, offset = written if keeps_spaces else cells, sum(map(len, raw[:end]))
+                    cells = written if keeps_spaces else cells
+                    offset = sum(map(len, raw[:end]))
                     skipped = (line for line in lines[bool(declared) : at] if not line.startswith("#"))
                     above = tuple(line.replace('"', "").split(delimiter) for line in skipped)
                     return _Layout(cells, delimiter, at + 1, end, offset, above, cells != written, newline)

@@ -52,7 +52,7 @@ class Table(NamedTuple):
 
 
 class Contents(NamedTuple):
-    """What a folder of subscriptions holds."""
+    """The files and Delta tables in a folder of subscriptions."""
 
     files: set[str]
     """Without the logs and data files of Delta tables, and the files that a streaming sink has not committed."""
@@ -116,7 +116,7 @@ def _possible_roots(folder: str) -> Iterator[str]:
 
 
 def contents(system: Files, root: str, files: Iterable[str]) -> Contents:
-    """Tell the files of a folder that count from those of tables.
+    """Separate the subscription files of a folder from the files of its tables.
 
     `files` are relative to `root`, which has no slash at its end. Subfolders may be among them, each with a slash at
     its end. Raises `SubscriptionFileError` for a table of Iceberg or Hudi and for a damaged log of a sink, and

@@ -36,7 +36,7 @@ class Built(NamedTuple):
     """A file without a byte in a folder of subscriptions, as a shell's redirection leaves it at first."""
     areas: SubscriptionAreas | None = None
     withdrawn: frozenset[str] = frozenset()
-    """The ids that are switched off, or refused for a field that Spark does not apply. None keeps its query."""
+    """The ids that are switched off, or refused for a field that Spark does not apply. They lose their queries."""
     has_versions: bool = False
     """Whether each version is complete, although an empty one may be the first half of a replacement."""
 
