@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import hashlib
 import re
+from urllib.parse import unquote, urlsplit
 
 from sardonyx.errors import SettingsError
-from sardonyx.inputs.feeds.links import public_url
+from sardonyx.inputs.feeds.links import public_url, split_credentials
 
-__all__ = ["hide_url", "is_masked", "shown_url", "whole_url"]
+__all__ = ["hide_url", "is_masked", "secret_parts", "shown_url", "whole_url"]
 
 # The stored name of a source may have a tenant's prefix before its URL.
 _URL = re.compile(r"(@[^:]+:)?\s*(https?://.*)", re.IGNORECASE | re.DOTALL)
 _ORIGIN = re.compile(r"\w+://[^/?#\\]*")
 _MASKED = re.compile(r"\w+://[^/?#@]*/\*\*\*[0-9a-f]{8}")
+_MASKED_START = re.compile(r"(?:\w+://)?[^/?#]*/\*\*\*")
 
 
 def shown_url(name: str) -> str:
@@ -42,9 +44,21 @@ def hide_url(text: str, name: str) -> str:
     return text if found is None else re.sub(rf"{re.escape(found[2])}(?![\w/*?-])", lambda _: shown_url(found[2]), text)
 
 
+def secret_parts(url: str) -> list[str]:
+    """The parts of a URL that a receiver may quote. Short parts may be ordinary words, and count only in their place.
+
+    >>> sorted(secret_parts("https://example.org/to/0123456789ab?as=json"))
+    ['/to/0123456789ab', '0123456789ab', 'as=json']
+    """
+    parts = urlsplit(url)
+    pieces = [each for each in re.split("[/&=:]", f"{parts.username}/{parts.path}/{parts.query}") if each[7:]]
+    found = {each for each in (parts.password or "", parts.path, parts.query, *pieces) if each[3:]}
+    return list(found | set(map(unquote, found)))
+
+
 def is_masked(url: str) -> bool:
-    """Whether a URL has the mask of `shown_url`, perhaps among other text."""
-    return _MASKED.match(url.strip()) is not None
+    """Whether a URL has the mask of `shown_url`, also after somebody has added a password or cut the hash."""
+    return _MASKED_START.match(split_credentials(url.strip())[0]) is not None
 
 
 def whole_url(given: str | None, stored: str | None) -> str | None:
@@ -58,5 +72,5 @@ def whole_url(given: str | None, stored: str | None) -> str | None:
     if given is None or not is_masked(given):
         return given
     if stored is None or given.strip() != shown_url(stored):
-        raise SettingsError(f"{shown_url(given)} is masked, and is not the stored URL; give the whole URL")
+        raise SettingsError("the URL is masked with ***, and is not the stored URL as it was shown; give the whole URL")
     return stored

@@ -6,20 +6,19 @@ import asyncio
 import base64
 import hashlib
 import json
-import re
 import secrets
 import time
 from datetime import timedelta
 from functools import partial
 from typing import Any
-from urllib.parse import unquote, urljoin, urlsplit
+from urllib.parse import urljoin, urlsplit
 
 import aiohttp
 from pydantic_core import to_json
 from standardwebhooks import Webhook
 
 from sardonyx.errors import SettingsError
-from sardonyx.inputs.shown_urls import shown_url
+from sardonyx.inputs.shown_urls import secret_parts, shown_url
 from sardonyx.service import outgoing
 from sardonyx.service.connectors.webhook.headers import check_headers
 from sardonyx.service.connectors.webhook.limiter import Limiter, host_of
@@ -71,7 +70,7 @@ class WebhookTransport(Transport):
         self._networks_of = partial(outgoing.networks_of, context.settings)
         self._limiter = Limiter(settings.concurrency)
         self._clients: dict[bool, aiohttp.ClientSession] = {}
-        """For tenants and for the operator. A connection is checked only when it is made, so they share none."""
+        """One client for tenants and one for the operator, since a connection is checked only when it is made."""
         self._timeout = aiohttp.ClientTimeout(total=_ANSWER_SECONDS)
         self._checked: dict[tuple[object, ...], float] = {}
 
@@ -79,7 +78,8 @@ class WebhookTransport(Transport):
         """Raise `SettingsError` for an address or a header that is not allowed."""
         url = destination.url or ""
         is_tenant = destination.tenant is not None
-        origin, now = (is_tenant, *_origin(url)), time.monotonic()
+        origin = (is_tenant, *_origin(url))
+        now = time.monotonic()
         if now >= self._checked.get(origin, now):
             outgoing.check_url(url, *self._networks_of(is_tenant=is_tenant))
             if len(self._checked) >= _CHECKED_HOSTS:
@@ -95,7 +95,7 @@ class WebhookTransport(Transport):
         """The secrets and headers that change. Raises `SettingsError` if headers would move to another host."""
         values = self._signing(destination.secret, known)
         if destination.headers is not None:
-            check_headers(destination.headers, destination.url or "")  # a masked URL has hidden its credentials
+            check_headers(destination.headers, destination.url or "")  # `check` may have got the masked URL
             return values | {"headers": json.dumps(dict(destination.headers))}
         # Otherwise whoever may change the URL could read the values at a server of their own.
         if known and known.header_names and urlsplit(known.url or "")[:2] != urlsplit(destination.url or "")[:2]:
@@ -118,7 +118,7 @@ class WebhookTransport(Transport):
             headers = json.loads(row.headers or "{}")
             # A receiver may quote what it refuses, also without a scheme such as Bearer.
             hidden = [each for value in headers.values() for each in (value, *value.split()[-1:]) if each[3:]]
-            hidden += _secret_parts(row.url)
+            hidden += secret_parts(row.url)
             signers = [Webhook(key) for key in (row.secret, row.former_secret) if key]
             state.update(headers=headers, hidden=hidden, signers=signers, is_slow=row.attempts > 0)
         async with self._limiter.slot(row.url, is_slow=state["is_slow"]):
@@ -164,18 +164,6 @@ class WebhookTransport(Transport):
         """Close all connections."""
         while self._clients:
             await self._clients.popitem()[1].close()
-
-
-def _secret_parts(url: str) -> list[str]:
-    """The parts of a URL that a receiver may quote. Short parts may be ordinary words, and count only in their place.
-
-    >>> sorted(_secret_parts("https://example.org/to/0123456789ab?as=json"))
-    ['/to/0123456789ab', '0123456789ab', 'as=json']
-    """
-    parts = urlsplit(url)
-    pieces = [each for each in re.split("[/&=:]", f"{parts.username}/{parts.path}/{parts.query}") if each[7:]]
-    found = {each for each in (parts.password or "", parts.path, parts.query, *pieces) if each[3:]}
-    return list(found | set(map(unquote, found)))
 
 
 def _origin(url: str) -> tuple[object, ...]:
