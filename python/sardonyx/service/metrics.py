@@ -159,7 +159,7 @@ class Metrics(Collector):
         self._delivery.observe(answer.duration.total_seconds())
 
     def text(self, scope: Scope = EVERYTHING) -> bytes:
-        """All of them, without those whose labels name a source or a stream outside a scope."""
+        """The metrics, without the samples whose labels name a source or a stream outside a scope."""
         return generate_latest(self.registry if scope.is_everything else _Within(self.registry, scope))
 
 

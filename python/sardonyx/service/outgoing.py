@@ -172,6 +172,10 @@ def reason(error: Exception) -> str:
         return f"the response is not valid HTTP: {' '.join(error.message.split())}"
     if isinstance(error, aiohttp.InvalidURL):
         return "the URL is not valid"
+    if type(error) is aiohttp.ClientOSError and "://" in str(error):
+        return os.strerror(error.errno) if error.errno else "the connection was lost during the request"
+    if isinstance(error, aiohttp.ServerDisconnectedError):  # it quotes the headers that have arrived
+        return "Server disconnected"
     below = getattr(error, "os_error", error)
     # OpenSSL and the resolver have error numbers of their own.
     if isinstance(below, ssl.SSLCertVerificationError):
@@ -195,7 +199,8 @@ def check_url(url: str, networks: Networks = (), setting: str = _OF_OPERATOR) ->
     """
     try:
         parts = urlsplit(url)
-        host, _ = parts.hostname, parts.port
+        host = parts.hostname
+        _ = parts.port  # reading it checks it
     except ValueError:  # its text may quote a password
         raise SettingsError("the url is not a valid URL; check its host and port") from None
     if parts.scheme not in ("http", "https") or not host:

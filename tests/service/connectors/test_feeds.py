@@ -52,7 +52,7 @@ def test_headers_and_compression_do_not_hide_a_feed(tmp_path):
             site.put("/feed", body, **headers)
             await reader.look()
         assert ids(service) == ["html", "junk", "long", "港", "gzip"]
-        assert service.sources()[0].error.endswith("it names its feed as /rss")
+        assert "is a web page that names a feed" in service.sources()[0].error
 
     run(tmp_path, test)
 

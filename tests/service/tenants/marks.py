@@ -54,7 +54,8 @@ class _Handler(BaseHTTPRequestHandler):
         if kind == "moved":
             self._answer(302, "", Location=self.path.replace("moved", "down"))
         elif kind == "page":
-            self._answer(200, "<!DOCTYPE html><html><body>Hello</body></html>", **{"Content-Type": "text/html"})
+            link = f"<link rel='alternate' type='application/rss+xml' href='{self.path.replace('page', 'rss')}'>"
+            self._answer(200, f"<!DOCTYPE html><html>{link}<body>Hello</body></html>", **{"Content-Type": "text/html"})
         else:
             own = self.server.url + self.path.replace("&", "&amp;")
             pages = {"rss": _RSS.format(own), "whole": "<weather/>", "broken": "<rss"}

@@ -60,7 +60,9 @@ class Requests:
     def _variants(self, positions, url):
         """Fields for the query, a form or a JSON body, with the `IDS` and `STREAMS` at these positions."""
         for at in positions:
-            name, stream, number = IDS[at], STREAMS[at], self._numbers[at]
+            name = IDS[at]
+            stream = STREAMS[at]
+            number = self._numbers[at]
             yield {"subscription_id": name, "subscription": name, "changes": name, "document": number}
             yield {"stream": stream, "query": "/*", "draft": {"query": "/*", "stream": stream}, "do": "save"}
             yield {"words": "K", "stream": stream, "to": f"endpoint:{name}", "name": name, "alert": name, "do": "save"}
@@ -137,7 +139,8 @@ async def response_to(app, key, method, path, query, kind, body):
         "type": "http", "method": method, "scheme": "http", "path": unquote(path), "raw_path": path.encode(),
         "query_string": query.encode(), "headers": [(name.encode(), each.encode()) for name, each in headers.items()],
     }  # fmt: skip
-    incoming, sent = asyncio.Queue(), []
+    incoming = asyncio.Queue()
+    sent = []
     incoming.put_nowait({"type": "http.request", "body": body.encode()})
 
     async def send(message):

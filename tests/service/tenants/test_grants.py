@@ -1,10 +1,13 @@
 """What a tenant may reach, and what becomes of masked URLs."""
 
+import errno
 import json
 
+import aiohttp
 import pytest
 
 from sardonyx.inputs.feeds import entry_content, read_feed
+from sardonyx.service import outgoing
 from sardonyx.service.accounts.grants import NO_GRANT
 from tests.service.tenants import marks
 from tests.service.tenants.conftest import User
@@ -53,8 +56,31 @@ def test_an_endpoint_waits_until_its_channel_lists_the_tenant(site, web):
     assert "channels.push.tenants" in operator.refused(422, "DELETE", "/v1/tenants/acme")
 
 
+@pytest.mark.parametrize("password", ["pa[ss", "pa/ss"])
+def test_the_password_of_a_tenants_feed_is_not_taken_for_its_host(site, web, password):
+    site.start()
+    acme = site.tenant("acme", publish_streams=["shop"], feeds=1)
+    outline = f"<opml><outline xmlUrl='http://ann:{password}@{web.address}/rss'/></opml>"
+    assert acme.ok("POST", "/v1/sources.opml?stream=shop", outline)["refused"] == []
+    texts = [each["text"] for each in site.start(tenant_networks=()).get("/v1/notices/conditions")]
+    assert any(text.endswith('tenant_networks: ["127.0.0.1/32"]') for text in texts)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        aiohttp.ClientOSError(errno.EPIPE, "Can not write request body for https://example.org/private"),
+        aiohttp.ClientOSError(None, "Can not write request body for https://example.org/private"),
+        aiohttp.ServerDisconnectedError("RawResponseMessage(code=301, headers={'Location': '/private/'})"),
+    ],
+)
+def test_the_reason_of_a_lost_connection_has_no_url(error):
+    assert "private" not in outgoing.reason(error)
+
+
 def test_a_key_needs_an_owner_once_there_are_tenants(site):
-    operator, fields = site.start(), {"name": "for acme", "scopes": ["read"]}
+    operator = site.start()
+    fields = {"name": "for acme", "scopes": ["read"]}
     reader = User(site, operator.ok("POST", "/v1/keys", fields)["key"])
     site.tenant("acme").subscribe("big", "/order")
     assert "tenant" in operator.refused(422, "POST", "/v1/keys", fields)
@@ -65,7 +91,8 @@ def test_a_key_needs_an_owner_once_there_are_tenants(site):
 
 
 def test_a_masked_url_keeps_the_stored_one(site, web):
-    operator, url = site.start(), f"http://ann:pass@{web.address}/operator/path?to=me"
+    operator = site.start()
+    url = f"http://ann:pass@{web.address}/operator/path?to=me"
     shown = operator.ok("PUT", "/v1/endpoints/hook", {"url": url})["url"]
     assert shown[:-8] == f"{web.url}/***"
     operator.ok("PUT", "/v1/endpoints/hook", {"url": shown, "quiet_hours": "01:00-02:00"})
@@ -73,7 +100,8 @@ def test_a_masked_url_keeps_the_stored_one(site, web):
     rows = f"id,url\nhook,{shown}\ncopy,{shown}\n"
     report = operator.ok("POST", "/v1/endpoints", rows, headers={"Content-Type": "text/csv"})
     assert [each["endpoint_id"] for each in report["refused"]] == ["copy"]
-    assert "whole URL" in operator.refused(422, "PUT", "/v1/endpoints/hook", {"url": f"{web.url}/***00000000"})
+    for edited in (f"{web.url}/***00000000", shown.replace("//", "//ann:new@"), shown[:-1], f"{shown}?to=you"):
+        assert "whole URL" in operator.refused(422, "PUT", "/v1/endpoints/hook", {"url": edited})
     assert json.loads(operator.ask("GET", "/v1/endpoints.jsonl").text)["url"] == url
     found = {
         text: len(operator.get(f"/v1/endpoints?search={text}")) for text in ("0.0.1", shown, "path", "ann", "1/op")

@@ -100,20 +100,23 @@ class Tour:
 
     def key_of(self, caller):
         """A valid key, also after the caller has revoked its last."""
-        keys, kind = self._site.service.keys, (caller.tenant, *caller.scopes)
+        keys = self._site.service.keys
+        kind = (caller.tenant, *caller.scopes)
         if kind not in self._keys or not keys.find(self._keys[kind]):
             self._keys[kind] = keys.make("other", caller.scopes, tenant=caller.tenant)
         return self._keys[kind]
 
     def call(self, caller, route, key=None):
         """Make a caller's requests for a route; returns their statuses."""
-        client, statuses = self._site.client, set()
+        client = self._site.client
+        statuses = set()
         exported = {EXPORTS[route.path][owner] for owner in caller.exports if route.path in EXPORTS}
         for request in self._requests.of(route, len(IDS) if self._is_exhaustive else caller.tries, caller.account):
             own_key = self.key_of(caller) if key is None else key
             status, text = client.portal.call(response_to, client.app, own_key, *request)
             assert status < 500, (caller, request, text)
-            asked, text = unquote_plus(" ".join(request)), unquote(text)
+            asked = unquote_plus(" ".join(request))
+            text = unquote(text)
             for name in NAMED:
                 text = text.replace(name, "") if name in asked and marks_in(name) else text
             assert not (leaked := marks_in(text) - caller.sees - exported), (caller, request, around(leaked, text))

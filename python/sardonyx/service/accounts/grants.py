@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Any
 from urllib.parse import urlsplit
 
+from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.service import outgoing
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.wiring import Stages
@@ -19,7 +20,7 @@ from sardonyx.store.service.delivery import endpoints
 __all__ = ["NO_GRANT", "pause_ungranted"]
 
 NO_GRANT = "the operator's settings do not allow its network or its channel for tenants"
-"""The `paused_reason`."""
+"""The `paused_reason` of an endpoint that lacks a grant."""
 _KIND = "grants-missing"
 _RESOLVING_THREADS = 32
 _ADVICE = "Add this to the file of `sardonyx serve --config`, and restart; their notifications wait until then."
@@ -27,9 +28,9 @@ _log = logging.getLogger("sardonyx")
 
 
 def pause_ungranted(stages: Stages) -> None:
-    """Pause the tenants' endpoints that lack a grant, and resume those that have got one. Call it before delivery.
+    """Pause the tenants' endpoints that lack a grant, and resume the endpoints that have got their grant.
 
-    It blocks.
+    Call it before delivery starts. It blocks.
     """
     store = stages.store
     rows = [row for row in endpoints.load(store) if tenant_of(row.endpoint_id)] if len(stages.tenants) else []
@@ -64,7 +65,7 @@ def pause_ungranted(stages: Stages) -> None:
 
 
 def _host(url: str) -> str:
-    return urlsplit(url).hostname or ""
+    return urlsplit(split_credentials(url)[0]).hostname or ""
 
 
 def _missing_networks(settings: ServiceSettings, urls: Iterable[str]) -> dict[str, list[str]]:

@@ -144,7 +144,8 @@ def listed(account: Account, *, with_internal: bool = False) -> list[Listed]:
 
 
 def _masked(source: Listed) -> Listed:
-    name, state = source.address, source.state
+    name = source.address
+    state = source.state
     warnings = tuple(hide_url(each, name) for each in state.warnings)
     error = state.error and hide_url(state.error, name)
     address = shown_url(name)

@@ -160,7 +160,8 @@ def _paragraph(key: Key, condition: Condition, labels: Mapping[Key, str], *, is_
         when = f"At {since}"
     else:
         when = f"From {since} to {until}" if is_end else f"Since {since}"
-    text, noun = readable_sizes(hide_url(condition.text, key.subject)), KINDS[key.kind].noun
+    text = readable_sizes(hide_url(condition.text, key.subject))
+    noun = KINDS[key.kind].noun
     if noun == "source" and "://" in (address := name_of(key)):
         text = re.sub(rf"{re.escape(address)}(?=[:;,]?(?: |$))", "its address", text)
     lines = [f"{first_line}.", f"{when}: {text.rstrip('.')}."]

@@ -47,7 +47,7 @@ class Secrets:
             parts = {each for each in re.split("[/?&=.]", rest) if len(each) >= _LONG and _looks_random(each)}
             if parts := parts.difference(value for _, value in tokens_of(url)):
                 # Such a part may also be data, like the id of a channel, so only the URL as a whole is masked.
-                is_no_base = f'(?<!xml:base="{re.escape(split_credentials(url)[0])})'  # links may need that
+                is_no_base = f'(?<!xml:base="{re.escape(split_credentials(url)[0])})'  # links may need the base
                 found.append(("/", rest, rf"{is_no_base}(?![\w/.?#%=-]|&amp;)"))
                 self._random_parts |= parts
             for name, value in tokens_of(url):

@@ -202,6 +202,7 @@ def is_served_as_page(response: Response) -> bool:
 
 def _web_page(response: Response) -> FetchError:
     with suppress(ValueError):
-        for link, _ in advertised_feeds(response.payload.decode(errors="replace")):
-            return FetchError(f"{shown_url(response.url)} is a web page; it names its feed as {link}")
+        for _ in advertised_feeds(response.payload.decode(errors="replace")):
+            advice = "the page Sources of the console finds the address of that feed"
+            return FetchError(f"{shown_url(response.url)} is a web page that names a feed; {advice}")
     return FetchError(f"{shown_url(response.url)} is a web page, not a feed")

@@ -201,7 +201,8 @@ class NumberedSource(Source):
 
     async def _message(self, number: int, newest: int | None) -> Message | None:
         """The file, or its dead letter; None if it is not there yet. Raises while it is worth waiting for."""
-        name, file = self._name_of(number), await self._file(number, newest)
+        name = self._name_of(number)
+        file = await self._file(number, newest)
         payload = None if file is None else as_bytes(file.payload)
         fault = "the server does not have it" if payload is None else await self._context.work(self._damage, payload)
         if payload and self._settings.extract is None:  # the extractor needs the links, and masks what they lead to
