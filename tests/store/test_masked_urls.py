@@ -15,7 +15,7 @@ HOOK = "http://hooks.example/private/hook"
 OF_NAMESPACE = "its root is in the namespace http://www.w3.org/2005/Atom"
 
 
-def rows_of(feed, moved, path):
+def rows_of(feed, moved, path, title):
     """Each row as its table, the column of its text, and its values."""
     in_xml = feed.replace("&", "&amp;")
     answer = f"Cannot POST {path}; it leads to {moved}"
@@ -23,6 +23,7 @@ def rows_of(feed, moved, path):
     condition = {"stream": "", "cause": "", "since": NOW, "due_at": NOW, "events": 0, "told_events": 0}
     condition |= {"state": "told", "has_returned": False}
     endpoint = {"endpoint_id": "@acme:hook", "url": HOOK, "secret": "", "cursor": 0}
+    added = {"source_id": FEED, "stream": "news", "tenant": "", "url": FEED, "added_at": NOW, "notify_backlog": False}
     notices = [
         ("notices", f'<notice kind="source-failing" source="{in_xml}" title="{in_xml} fails">{in_xml}.</notice>'),
         ("notices", f'<notice kind="stream-warning">{OF_NAMESPACE}</notice>'),
@@ -32,6 +33,7 @@ def rows_of(feed, moved, path):
     return [
         (tables.tenant, "tenant_id", {"tenant_id": "acme", "streams": "[]", "publish_streams": "[]", "quotas": "{}"}),
         (tables.source, "error", {"source_id": FEED, "stream": "news", "error": f"{moved} returned 500"}),
+        (tables.feed, "title", {**added, "every_seconds": 60, "title": title}),
         (tables.endpoint, "paused_reason", {**endpoint, "paused_reason": answer}),
         (tables.attempt, "answer", {**attempt, "endpoint": "@acme:hook", "answer": answer}),
         (tables.dead_letter, "message", {"kind": "delivery", "endpoint": "@acme:hook", "message": answer}),
@@ -48,7 +50,7 @@ def rows_of(feed, moved, path):
 def test_stored_texts_lose_the_paths_of_urls(store):
     moved = "https://www.example/private/moved"
     with store.writing() as connection:
-        for table, _, values in rows_of(FEED, moved, "/private/hook"):
+        for table, _, values in rows_of(FEED, moved, "/private/hook", FEED):
             connection.execute(sa.insert(table).values(values))
     if store.engine.dialect.name == "postgresql":
         install(store)
@@ -58,6 +60,6 @@ def test_stored_texts_lose_the_paths_of_urls(store):
 
     Store(store.engine.url.render_as_string(hide_password=False)).close()
     with store.reading() as connection:
-        for table, column, values in rows_of(shown_url(FEED), shown_url(moved), "***"):
+        for table, column, values in rows_of(shown_url(FEED), shown_url(moved), "***", None):
             assert values[column] in connection.scalars(sa.select(table.c[column])).all()
         assert connection.scalar(sa.select(sa.func.count()).select_from(tables.notification)) == 0

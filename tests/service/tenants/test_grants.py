@@ -56,6 +56,23 @@ def test_an_endpoint_waits_until_its_channel_lists_the_tenant(site, web):
     assert "channels.push.tenants" in operator.refused(422, "DELETE", "/v1/tenants/acme")
 
 
+def test_no_notice_advises_opening_an_address_that_is_closed_to_the_operator(site, web):
+    site.start()
+    acme = site.tenant("acme")
+    acme.ok("PUT", "/v1/endpoints/hook", {"url": f"{web.url}/acme"})
+    operator = site.start(allowed_networks=["192.0.2.0/24"], tenant_networks=())
+    assert operator.get("/v1/notices/conditions") == []
+    assert "internal address" in acme.ok("POST", "/v1/endpoints/hook/test")["answer"]
+    assert web.received == []
+
+
+def test_an_exported_url_does_not_become_a_title(site, web):
+    operator = site.start()
+    operator.ok("POST", "/v1/sources.opml?stream=a", f"<opml><outline xmlUrl='{web.url}/rss/private'/></opml>")
+    operator.ok("POST", "/v1/sources.opml?stream=b", operator.get("/v1/sources.opml"))
+    assert [each["title"] for each in operator.get("/v1/sources")] == [None, None]
+
+
 @pytest.mark.parametrize("password", ["pa[ss", "pa/ss"])
 def test_the_password_of_a_tenants_feed_is_not_taken_for_its_host(site, web, password):
     site.start()

@@ -61,6 +61,8 @@ def read_opml(payload: bytes, content_type: str | None = None) -> Iterator[Outli
         url = given.get("xmlurl") or given.get("url") or ""
         if url or given.get("type", "").lower() in ("rss", "atom") or given.get("htmlurl"):
             title = html.unescape(given.get("title") or given.get("text") or "")  # some writers escape it twice
+            if title == url or title.lower().startswith(("http://", "https://")):
+                title = ""  # writers repeat the URL for a feed without a title, and titles are shown unmasked
             yield Outline(url, title or None, given.get("sardonyx:stream"), given.get("sardonyx:profile"), line)
         line += outline.count("\n")
 

@@ -36,10 +36,7 @@ def pause_ungranted(stages: Stages) -> None:
     rows = [row for row in endpoints.load(store) if tenant_of(row.endpoint_id)] if len(stages.tenants) else []
     urls = {row.endpoint_id: row.url for row in rows if row.channel is None}
     feed_urls = [feed.url for feed, _ in feeds.listed(store, None) if feed.tenant]
-    was_paused = any(row.paused_reason == NO_GRANT for row in rows)
-    # Without `allowed_networks`, no tenant has ever reached an internal address.
-    has_networks = bool(stages.settings.allowed_networks) or was_paused
-    networks = _missing_networks(stages.settings, [*urls.values(), *feed_urls]) if has_networks else {}
+    networks = _missing_networks(stages.settings, [*urls.values(), *feed_urls])
     closed = [row for row in rows if _lacks_channel(stages, row)]
     lacking = {row.endpoint_id for row in closed} | {name for name, url in urls.items() if _host(url) in networks}
 
@@ -69,11 +66,19 @@ def _host(url: str) -> str:
 
 
 def _missing_networks(settings: ServiceSettings, urls: Iterable[str]) -> dict[str, list[str]]:
-    """By host, the addresses that tenants may not reach."""
-    hosts = sorted(set(map(_host, urls)))
+    """By host, the addresses that the operator may reach and tenants may not.
+
+    No tenant has ever reached another internal address. A tenant can point a name at any address, so the notice must
+    not advise the operator to open such an address.
+    """
+
+    def missing(host: str) -> list[str]:
+        refused = outgoing.refused_addresses(host, settings.tenant_networks)
+        return [address for address in refused if outgoing.is_allowed(address, settings.allowed_networks)]
+
+    hosts = sorted(set(map(_host, urls))) if settings.allowed_networks else []
     with ThreadPoolExecutor(_RESOLVING_THREADS, "sardonyx-grants") as pool:
-        refused = pool.map(lambda host: outgoing.refused_addresses(host, settings.tenant_networks), hosts)
-        return {host: addresses for host, addresses in zip(hosts, refused, strict=True) if addresses}
+        return {host: addresses for host, addresses in zip(hosts, pool.map(missing, hosts), strict=True) if addresses}
 
 
 def _networks_to_state(settings: ServiceSettings, missing: Mapping[str, Sequence[str]]) -> list[str]:

@@ -194,7 +194,8 @@ def _advertised(page: Response, asked: str) -> dict[str, str | None]:
         if len(named) == _CHOICES:
             break
     if not named:
-        raise FetchError(f"{page.url} is a web page that names no feed; look there for a link such as RSS or Atom")
+        advice = "look there for a link such as RSS or Atom"
+        raise FetchError(f"{shown_url(page.url)} is a web page that names no feed; {advice}")
     return named
 
 

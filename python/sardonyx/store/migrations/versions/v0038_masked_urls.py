@@ -1,4 +1,4 @@
-"""Mask the URLs of webhooks and feeds in the errors, attempts, conditions and notices of earlier releases.
+"""Mask the URLs of webhooks and feeds in the errors, attempts, titles and notices of earlier releases.
 
 Document ids stay: subscribers and join state hold them, and notification ids are computed from them.
 """
@@ -86,6 +86,8 @@ def upgrade() -> None:
     _rewrite("dead_letter", "message", ("number",), masks.of_letter, reads=("endpoint",))
     condition_key = ("subject", "stream", "kind", "cause")
     _rewrite("sardonyx_condition", "text", condition_key, lambda row: masks.of_kind(row.kind, row.text, row.subject))
+    # An import took the URL for the title of a feed that had none.
+    op.execute("UPDATE sardonyx_feed SET title = NULL WHERE title LIKE 'http://%' OR title LIKE 'https://%'")
 
     # The trigger would match a changed notice again.
     has_trigger = connection.dialect.name == "postgresql" and connection.scalar(_HAS_TRIGGER)
