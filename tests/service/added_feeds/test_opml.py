@@ -75,7 +75,7 @@ def test_an_export_can_be_imported_elsewhere(site, web, tmp_path):
     assert operator.ok("POST", "/v1/sources.opml", exported) == {"added": 3, "duplicates": 0, "refused": []}
     after = operator.get("/v1/sources")
     assert [(it["address"], it["stream"]) for it in after] == [(it["address"], it["stream"]) for it in before]
-    assert {each["title"] for each in after} == {'A & "B" < C', f"{web.url}/feed"}
+    assert {each["title"] for each in after} == {'A & "B" < C', None}
     assert site.service.profile("cap").name == "cap"
 
 
