@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Any
 from urllib.parse import urlsplit
 
+from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.service import outgoing
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.wiring import Stages
@@ -19,7 +20,7 @@ from sardonyx.store.service.delivery import endpoints
 __all__ = ["NO_GRANT", "pause_ungranted"]
 
 NO_GRANT = "the operator's settings do not allow its network or its channel for tenants"
-"""The `paused_reason`."""
+"""The `paused_reason` of an endpoint that lacks a grant."""
 _KIND = "grants-missing"
 _RESOLVING_THREADS = 32
 _ADVICE = "Add this to the file of `sardonyx serve --config`, and restart; their notifications wait until then."
@@ -27,18 +28,15 @@ _log = logging.getLogger("sardonyx")
 
 
 def pause_ungranted(stages: Stages) -> None:
-    """Pause the tenants' endpoints that lack a grant, and resume those that have got one. Call it before delivery.
+    """Pause the tenants' endpoints that lack a grant, and resume the endpoints that have got their grant.
 
-    It blocks.
+    Call it before delivery starts. It blocks.
     """
     store = stages.store
     rows = [row for row in endpoints.load(store) if tenant_of(row.endpoint_id)] if len(stages.tenants) else []
     urls = {row.endpoint_id: row.url for row in rows if row.channel is None}
     feed_urls = [feed.url for feed, _ in feeds.listed(store, None) if feed.tenant]
-    was_paused = any(row.paused_reason == NO_GRANT for row in rows)
-    # Without `allowed_networks`, no tenant has ever reached an internal address.
-    has_networks = bool(stages.settings.allowed_networks) or was_paused
-    networks = _missing_networks(stages.settings, [*urls.values(), *feed_urls]) if has_networks else {}
+    networks = _missing_networks(stages.settings, [*urls.values(), *feed_urls])
     closed = [row for row in rows if _lacks_channel(stages, row)]
     lacking = {row.endpoint_id for row in closed} | {name for name, url in urls.items() if _host(url) in networks}
 
@@ -64,15 +62,23 @@ def pause_ungranted(stages: Stages) -> None:
 
 
 def _host(url: str) -> str:
-    return urlsplit(url).hostname or ""
+    return urlsplit(split_credentials(url)[0]).hostname or ""
 
 
 def _missing_networks(settings: ServiceSettings, urls: Iterable[str]) -> dict[str, list[str]]:
-    """By host, the addresses that tenants may not reach."""
-    hosts = sorted(set(map(_host, urls)))
+    """By host, the addresses that the operator may reach and tenants may not.
+
+    No tenant has ever reached another internal address. A tenant can point a name at any address, so the notice must
+    not advise the operator to open such an address.
+    """
+
+    def missing(host: str) -> list[str]:
+        refused = outgoing.refused_addresses(host, settings.tenant_networks)
+        return [address for address in refused if outgoing.is_allowed(address, settings.allowed_networks)]
+
+    hosts = sorted(set(map(_host, urls))) if settings.allowed_networks else []
     with ThreadPoolExecutor(_RESOLVING_THREADS, "sardonyx-grants") as pool:
-        refused = pool.map(lambda host: outgoing.refused_addresses(host, settings.tenant_networks), hosts)
-        return {host: addresses for host, addresses in zip(hosts, refused, strict=True) if addresses}
+        return {host: addresses for host, addresses in zip(hosts, pool.map(missing, hosts), strict=True) if addresses}
 
 
 def _networks_to_state(settings: ServiceSettings, missing: Mapping[str, Sequence[str]]) -> list[str]:
