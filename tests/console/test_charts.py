@@ -232,7 +232,7 @@ def test_redirected_notifications_are_counted_once(site):
     with site.service.store.writing() as connection:
         connection.execute(sa.update(tables.notification).filter_by(subscription_id="moved").values(endpoint="former"))
         connection.execute(sa.update(tables.subscription).filter_by(subscription_id="moved").values(endpoint="next"))
-        redirect(connection, subscription_id="moved", endpoint_id="former")
+        redirect(connection, {"moved": "former"})
     assert column(site, tables.notification.c.number)[1:] == [5, 6, 7]
     for _ in ("before counting", "after"):
         assert (totals(user, "/health"), totals(user, "/")) == (["3", "3"], ["3", "1"])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from sardonyx.service.operations.backup import backup
 from sardonyx.store import Store
 from sardonyx.store.db.namespace import Lock
 from tests.relational.commands import command, exercise
-from tests.support.databases import snapshot, sql, unchanged
+from tests.support.databases import snapshot, sql, unchanged, use_default_search_path
 from tests.support.servers.pgbouncer import POOL_SIZE, in_all_sessions, pooled
 from tests.support.stored_documents import insert, notified
 
@@ -45,16 +46,62 @@ def run_all_commands(url: str, schema: str | None, folder: Path) -> None:
     assert json.loads(command("listen", *place, "--timeout", 0, "--after", first["position"])) == second
 
 
-def test_everything_is_in_the_schema(database: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("schema", [None, "alerts"])
+def test_everything_is_in_the_schema(database: str, schema: str | None, tmp_path: Path) -> None:
     """A command that forgets or mistypes it says where the store is."""
-    before = snapshot(database)
-    run_all_commands(database, "sardonyx", tmp_path)
-    sql(database, command("install", "--print", "--schema", "sardonyx"))
-    assert {schema for _, schema, _ in snapshot(database).keys() - before.keys()} == {"sardonyx"}
-    for wrong in ((), ("--schema", "sardonix")):
-        with unchanged(database, may_add=False), pytest.raises(SettingsError, match="one of: sardonyx"):
+    use_default_search_path(database)
+    name, before = schema or "sardonyx", snapshot(database)
+    run_all_commands(database, schema, tmp_path)
+    sql(database, command("install", "--print", *(("--schema", schema) if schema else ())))
+    assert {place for _, place, _ in snapshot(database).keys() - before.keys()} == {name}
+    for wrong in (("--schema", "sardonix"), *([()] if schema else [])):
+        with unchanged(database, may_add=False), pytest.raises(SettingsError, match=f"one of: {name}"):
             command("match-waiting", database, *wrong)
-    assert "public gets a new store, beside: sardonyx" in command("install", database)
+    if schema is not None:
+        assert "sardonyx gets a new store, beside: alerts" in command("install", database)
+
+
+def test_a_new_store_keeps_out_of_the_applications_schema(database: str) -> None:
+    """It neither takes the names there, nor the default privileges."""
+    use_default_search_path(database)
+    role = f"reporting_{uuid.uuid4().hex}"
+    sql(
+        database,
+        f"CREATE ROLE {role}",
+        f"ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO {role}",
+        "CREATE TABLE document (title text)",
+        "CREATE TABLE subscription (plan text)",
+    )
+    with unchanged(database), Store(database) as store:
+        exercise(store)
+    readable = f"SELECT relname FROM pg_class WHERE oid >= 16384 AND has_table_privilege('{role}', oid, 'SELECT')"
+    assert sorted(sql(database, readable)) == [("document",), ("subscription",)]
+
+
+@pytest.mark.parametrize("schema", ["public", "sardonyx"])
+def test_an_existing_store_is_found_under_any_search_path(database: str, schema: str) -> None:
+    with Store(database, schema=schema) as store:
+        expected = (store.identity, store.namespace.channel)
+    for path in ("%22$user%22,public", "archive", "archive,sardonyx", "nowhere"):
+        with Store(f"{database}&options=-csearch_path%3D{path}") as store:
+            assert (store.identity, store.namespace.channel) == expected, path
+    use_default_search_path(database)
+    Store(database, schema="public" if schema == "sardonyx" else "sardonyx").close()
+    with Store(database) as store:
+        assert store.namespace.schema == "public"
+    with pytest.raises(SettingsError, match="sardonyx and public both hold a store"):
+        Store(f"{database}&options=-csearch_path%3Darchive")
+
+
+def test_a_role_that_may_not_create_the_schema(database: str) -> None:
+    role = f"limited_{uuid.uuid4().hex}"
+    sql(database, f"CREATE ROLE {role} LOGIN")
+    url = database.replace("//postgres@", f"//{role}@")
+    with pytest.raises(SettingsError, match="may not create the schema sardonyx"):
+        Store(url)
+    sql(database, f"CREATE SCHEMA sardonyx AUTHORIZATION {role}")
+    with Store(url) as store:
+        assert store.namespace.schema == "sardonyx"
 
 
 def test_the_name_of_a_schema_is_text(database: str, tmp_path: Path) -> None:
@@ -88,7 +135,7 @@ def test_two_installations_are_independent(postgresql_store: Store, database: st
     one.register_many([("one", "/a")])
     install(one)
     with psycopg.connect(database, autocommit=True) as listener:
-        listener.execute('LISTEN notification; LISTEN "two.notification"')
+        listener.execute('LISTEN "sardonyx.notification"; LISTEN "two.notification"')
         with one.writing() as busy:
             for lock in Lock:
                 busy.exec_driver_sql(f"SELECT pg_advisory_xact_lock({one.namespace.lock(lock)})")
@@ -100,7 +147,7 @@ def test_two_installations_are_independent(postgresql_store: Store, database: st
                 insert(two, [Document("2", "<a/>")])
                 assert [news.subscription_id for _, news in listen(two, timeout=0)] == ["two"]
         channels = [each.channel for each in listener.notifies(timeout=60, stop_after=2)]
-    assert channels == ["two.notification", "notification"]
+    assert channels == ["two.notification", "sardonyx.notification"]
     sql(
         database,
         "CREATE FUNCTION forward() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN "
@@ -127,7 +174,7 @@ def test_stores_are_created_concurrently(database: str) -> None:
         assert len(set(pool.map(identity, "abab"))) == 2
 
 
-@pytest.mark.parametrize("schema", [None, "sardonyx"])
+@pytest.mark.parametrize("schema", [None, "public"])
 def test_through_pgbouncer(database: str, schema: str | None, tmp_path: Path) -> None:
     """Sardonyx leaves no session state, and is not misled by that of other clients."""
     with pooled(database) as url:

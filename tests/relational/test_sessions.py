@@ -159,7 +159,7 @@ def test_settings_of_sessions(postgresql_store: Store) -> None:
     with store.writing() as connection:
         for setting in ("standard_conforming_strings = off", "bytea_output = escape", "search_path = ''"):
             connection.exec_driver_sql(f"SET LOCAL {setting}")
-        statement = INSERT.replace("document ", "public.document ", 1)
+        statement = INSERT.replace("document ", "sardonyx.document ", 1)
         connection.exec_driver_sql(statement, ("1", payload))
         connection.exec_driver_sql(statement, ("2", b"<?xml version='1.0' encoding='cp1252'?><a x='5'>\xe9</a>"))
     assert notified(store) == {name: ["checked", "number", "range"] for name in "12"}
@@ -206,7 +206,7 @@ def test_functions_under_any_search_path(postgresql_store: Store, database: str)
     postgresql_store.register_many([("late", "/a[not(b)]")], delay=SOON)
     install(postgresql_store)
     insert(postgresql_store, [Document("1", "<a/>")])
-    assert sql(database, "SET search_path = archive", "SELECT public.match_waiting()") == [(1,)]
+    assert sql(database, "SET search_path = archive", "SELECT sardonyx.match_waiting()") == [(1,)]
     assert sql(database, "CREATE MATERIALIZED VIEW m AS SELECT notifications_of(1)", "TABLE m") == [("late",)]
 
 

@@ -220,7 +220,7 @@ def test_a_changed_schema_is_reported(database: str, tmp_path: Path, caplog: pyt
     for schema in (None, "own", "own"):
         asyncio.run(make(tmp_path, store=database, schema=schema).close())
     assert [each for each in caplog.messages if "new store" in each] == [
-        "the schema own gets a new store, beside: public"
+        "the schema own gets a new store, beside: sardonyx"
     ]
 
 

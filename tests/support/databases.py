@@ -129,6 +129,12 @@ def empty_database(server: str, options: str = "") -> str:
     return server.replace("/postgres?", f"/{name}?")
 
 
+def use_default_search_path(url: str) -> None:
+    """Give a database PostgreSQL's own search path. That of the tests' servers also has the schema `sardonyx`."""
+    ((name,),) = sql(url, "SELECT current_database()")
+    sql(url, f'ALTER DATABASE {name} SET search_path = "$user", public')
+
+
 def drop_unused(server: str) -> None:
     """Drop the databases of this process's earlier tests, which would otherwise fill gigabytes of the disk."""
     if not _created[server]:

@@ -31,7 +31,7 @@ _TOLD = 100
 STORE = click.argument("store", metavar="STORE")
 SCHEMA = click.option(
     "--schema", metavar="NAME",
-    help="The PostgreSQL schema for everything that Sardonyx creates.  [default: by the search path]",
+    help="The PostgreSQL schema of the store.  [default: that of the existing store, or sardonyx]",
 )  # fmt: skip
 
 
@@ -49,7 +49,7 @@ def _opened(
     """
 
     def precheck(catalog: Catalog) -> None:
-        _check_schema(catalog, makes)
+        _check_schema(catalog, makes, is_named=schema is not None)
         if check is not None:
             check(catalog)
 
@@ -76,7 +76,7 @@ def _opened(
             raise click.ClickException(f"{redacted(name)}: {cause}") from error
 
 
-def _check_schema(catalog: Catalog, makes: bool) -> None:
+def _check_schema(catalog: Catalog, makes: bool, *, is_named: bool) -> None:
     """A mistyped or forgotten --schema must not silently create a second, empty store."""
     from sardonyx.store.db.schema import has_store, schemas_with_stores
 
@@ -84,7 +84,7 @@ def _check_schema(catalog: Catalog, makes: bool) -> None:
         others = schemas_with_stores(catalog)
         if makes and others:
             common.warn(f"the schema {catalog.namespace.schema} gets a new store, beside: {', '.join(others)}")
-        elif not makes and (others or catalog.namespace.is_explicit):
+        elif not makes and (others or is_named):
             advice = f"use --schema with one of: {', '.join(others)}" if others else "register subscriptions first"
             raise click.UsageError(f"no store in the schema {catalog.namespace.schema}; {advice}")
 
@@ -113,8 +113,8 @@ def _delay(_context: click.Context, parameter: click.Parameter, seconds: float |
 def relational() -> None:
     """Keep subscriptions in a database, and match there.
 
-    STORE is a SQLite file, or the URL of a PostgreSQL database, such as postgresql://user@host/name. In a database
-    that holds other tables, give every command --schema sardonyx.
+    STORE is a SQLite file, or the URL of a PostgreSQL database, such as postgresql://user@host/name. A new store in
+    PostgreSQL goes into the schema sardonyx.
 
     \b
     Examples:
@@ -208,7 +208,8 @@ def unregister(store: str, schema: str | None, subscription_ids: tuple[str, ...]
 def match_waiting(store: str, schema: str | None) -> None:
     """Create the delayed notifications that are due.
 
-    Run it periodically, for example from cron. With in-database matching, SELECT match_waiting() does the same.
+    Run it periodically, for example from cron. With in-database matching, the store's SQL function match_waiting
+    does the same.
 
     \b
     Examples:
@@ -270,12 +271,15 @@ def explain(
 @relational.command()
 @click.argument("store", metavar="[STORE]", required=False)
 @SCHEMA
-@click.option("--print", "prints", is_flag=True, help="Only print the SQL.")
+@click.option(
+    "--print", "prints", is_flag=True, help="Only print the SQL, for the schema sardonyx or that of --schema."
+)
 def install(store: str | None, schema: str | None, prints: bool) -> None:
     """Install in-database matching in a PostgreSQL STORE.
 
-    INSERT INTO document then creates the notifications in the same transaction, with a NOTIFY on the channel
-    "notification" (with --schema NAME: "NAME.notification"). The command is idempotent.
+    INSERT INTO sardonyx.document then creates the notifications in the same transaction, with a NOTIFY on the channel
+    "sardonyx.notification". With --schema NAME it is "NAME.notification", and for a store in the schema public or
+    elsewhere on the search path, "notification". The command is idempotent.
 
     \b
     Examples:

@@ -14,7 +14,7 @@ from sardonyx.relational.tables import MATCHING
 from sardonyx.store import Store
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.components import INSTALLATION
-from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, literal
+from sardonyx.store.db.namespace import DEFAULT_SCHEMA, Lock, Namespace, check_schema_name, literal
 
 __all__ = ["START", "Position", "check_installing", "install", "listen", "statements"]
 
@@ -22,9 +22,11 @@ _log = logging.getLogger("sardonyx")
 
 
 def statements(schema: str | None = None) -> str:
-    """The SQL that `install` runs in one transaction, once it has checked the names and created the other tables."""
-    if schema is None:
-        return _script(Namespace("public"))
+    """The SQL that `install` runs in one transaction, once it has checked the names and created the other tables.
+
+    It is for the store in `schema`, by default `sardonyx`.
+    """
+    schema = DEFAULT_SCHEMA if schema is None else schema
     check_schema_name(schema)
     namespace = Namespace(schema, is_explicit=True)
     return f"BEGIN;\n{namespace.set_search_path()};\n\n{_script(namespace)}\nCOMMIT;\n"

@@ -29,6 +29,7 @@ from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of, is_refused_value
 from sardonyx.store.db.fence import DisplacedError
+from sardonyx.store.service.delivery.endpoints import BacklogError
 
 __all__ = ["Problem", "ProblemDetails", "add_handlers", "documented", "of_letter", "problem_of"]
 
@@ -122,7 +123,7 @@ def problem_of(error: Exception) -> Problem:
             return Problem(429, error.kind, error.message, {"Retry-After": str(error.retry_after)})
         case ForbiddenStreamError():
             return Problem(403, "scope", error.message)
-        case ChannelConflictError():
+        case ChannelConflictError() | BacklogError():
             return Problem(409, error.kind, error.message)
         case UnknownSourceError():
             return Problem(404, "unknown_source", error.message)

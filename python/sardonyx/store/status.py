@@ -17,7 +17,6 @@ import sqlalchemy as sa
 
 from sardonyx.errors import InvalidFieldError, SardonyxError
 from sardonyx.store import tables
-from sardonyx.store.db.database import Database
 
 __all__ = [
     "IS_IN_FORCE",
@@ -45,7 +44,7 @@ IS_SUSPENDED = _subscription.suspended_at.is_not(None) & _subscription.suspended
 IS_IN_FORCE = _subscription.suspended_at.is_(None) & _subscription.is_isolated.is_(None)
 """Whether a subscription belongs into the shared index: it is neither suspended nor isolated."""
 STATUS = pa.schema({"display_name": pa.string(), "paused": pa.bool_(), "reader_links": pa.bool_()})
-"""The columns of an import. A `Status` gives the first two for all rows."""
+"""The columns of an import. A `Status` gives them for all rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +56,7 @@ class Status:
     paused: bool | None = None
     at: datetime = field(default_factory=partial(datetime.now, UTC))
     """When a pause begins or ends."""
+    reader_links: bool | None = None
 
 
 def invalid_names(table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
@@ -71,13 +71,12 @@ def _is_valid(display_name: str) -> bool:
     return len(display_name) <= _LONGEST and _CONTROL.search(display_name) is None
 
 
-def rename(database: Database, subscription_id: str, display_name: str) -> None:
+def rename(connection: sa.Connection, subscription_id: str, display_name: str) -> None:
     """Set a display name, or clear it with an empty one; nothing else changes. Raises `InvalidFieldError`."""
     if not _is_valid(display_name):
         raise InvalidFieldError(_INVALID)
     renamed = sa.update(tables.subscription).where(_subscription.subscription_id == subscription_id)
-    with database.writing() as connection:
-        connection.execute(renamed.values(display_name=display_name or None))
+    connection.execute(renamed.values(display_name=display_name or None))
 
 
 def set_links(connection: sa.Connection, subscription_ids: Sequence[str], *, has_links: bool) -> None:

@@ -69,8 +69,9 @@ class Store(Database):
     read-only SQLite file, a private copy in the temporary folder is migrated instead, and `close` removes that copy.
     Writing then fails, and later changes of the file are not seen.
 
-    `schema` is the PostgreSQL schema for everything that Sardonyx creates; it is created if need be. Without it the
-    search path decides. `precheck` is called with the database's catalog before anything is written, and may raise.
+    `schema` is the PostgreSQL schema for everything that Sardonyx creates; it is created if need be. By default an
+    existing store is found on the search path or in `sardonyx` or `public`, and a new one goes into `sardonyx`.
+    `precheck` is called with the database's catalog before anything is written, and may raise.
     Raises `SettingsError`, and writes nothing, if an object of the user's has a name that the store needs.
     `notification_ids` is that of `BrokerSettings`, for all notifications that are published or read through it.
     `lookups` declares what filters may read with `sx:lookup`: by name, a `LookupSettings` or only its query.

@@ -1,6 +1,7 @@
 """Registers and removes subscriptions: validate without a lock, then write under the lock of the version row.
 
 What depends on other rows (endpoints, cycles of joins) is checked under that lock, so no write is ever undone.
+The stored values that an imported row keeps are read under that lock too.
 """
 
 from __future__ import annotations
@@ -9,13 +10,12 @@ import json
 import logging
 import tempfile
 import time
-from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime, timedelta
-from functools import cache
-from typing import Any
+from functools import cache, partial
+from typing import Any, Protocol
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -58,11 +58,15 @@ OPTIONS = pa.schema(
     dict.fromkeys(("endpoint", "area", "once_per"), pa.string()) | dict.fromkeys(_MAX_SECONDS, pa.float64())
 )
 """The optional columns of a row; where one is null or absent, the value of the whole call applies."""
-OMITTED = pa.field("omitted", pa.uint8())
-"""A column of imports: bit n is set if the row lacks option n, whose stored value stays unless the call has one."""
+KEPT = {name: 1 << bit for bit, name in enumerate((*FIELDS[2:], *OPTIONS.names))}
+"""The fields that an imported row may omit, with their bits. The first bits are those of `tabular.lacking_bits`."""
+OMITTED = pa.field("omitted", pa.uint16())
+"""A column of imports: the bits of the fields that a row lacks. Their stored values stay unless the call has one."""
 _COLUMNS = (*FIELDS, *OPTIONS.names)
-_STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, *STATUS, OMITTED, ("batch", pa.int64()), ("row", pa.int64())])
-"""A valid row that waits to be written, with its place in the input."""
+_SEEN = pa.field("seen_version", pa.int64())
+"""The version of the stored subscription with whose fields an imported row was validated."""
+_STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, *STATUS, OMITTED, _SEEN, ("batch", pa.int64()), ("row", pa.int64())])
+"""A valid row that waits to be written, as it was given, with its place in the input."""
 _AREA_WARNINGS = {
     "xquery": "the result of the transformation {!r} is made of the whole document, also of parts about other areas",
     "xscl": "the join {!r} is notified if any part of the last document touches its area, also a part that its "
@@ -91,6 +95,19 @@ class Delivery:
     """An XPath 1.0 expression for a key. A document with a key that has notified the subscription is suppressed."""
     once_per_seconds: float | None = None
     """For how long a key suppresses repeats after its notification; by default a week."""
+
+
+class Follower(Protocol):
+    """Moves waiting notifications to the new endpoints of their subscriptions. It needs `part_rows`."""
+
+    def run(self, transaction: Callable[[], int]) -> int:
+        """Run a transaction. It may be repeated if `prepare` has raised."""
+
+    def prepare(self, connection: sa.Connection, moves: Mapping[str, str]) -> None:
+        """Take the former endpoint of each subscription that is about to get another one."""
+
+    def move(self, connection: sa.Connection) -> None:
+        """Move the notifications, once the subscriptions are written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +146,10 @@ class RegistrationPolicy:
     """What filters may read with `sx:lookup`."""
     warns_of_unindexed: bool = True
     """Whether to report queries that are tried one by one. A caller with an index of all subscriptions asks that."""
+    precondition: Callable[[sa.Connection], None] | None = None
+    """Is called first in each transaction, when no other writer can change subscriptions, and may raise."""
+    follower: Follower | None = None
+    """Without it, waiting notifications stay with their endpoints."""
     before_commit: Callable[[sa.Connection], None] | None = None
     """Writes what must change in the same transaction as the rows. It is also called if they are all refused."""
     rebuilds_joins: bool = False
@@ -166,8 +187,6 @@ class Registration:
         self._restarted: list[str] = []
         self._paused: list[str] = []
         self._orphaned: list[str] = []
-        self._cleared: Counter[str] = Counter()
-        self._first_cleared: dict[str, str] = {}
         self._streams: dict[str | None, str] = {}
         """The first subscription of each stream."""
         self._with_area: dict[str, str] = {}
@@ -199,15 +218,12 @@ class Registration:
                 self._check_refused(max_refused, self._duplicates())
             file.seek(0)
             with pa.ipc.open_stream(file) as reader:
-                versions = [self._write([part]) for part in reader] if part_rows else []
+                versions = [self._write_part(part) for part in reader] if part_rows else []
                 version = versions[-1] if versions else self._write(reader)
         self._warnings += (*self._cautions.warnings(), *_summary(self._orphaned))
         for names, said in ((self._restarted, _RESTARTED), (self._paused, _STAYS_PAUSED)):
             if names:
                 self._warnings.append(said if total == 1 else caution(min(names), said, others=len(names) - 1))
-        for name, count in self._cleared.items():
-            first = self._first_cleared[name]
-            self._warnings.append(f"rows that clear the {name} of a subscription: {count:,}, the first: {first!r}")
         for stream, first in self._streams.items():
             if self._policy.stream_warning and (warning := self._policy.stream_warning(stream)):
                 self._warnings.append(warning if total == 1 else f"{warning} (the first such row: {first!r})")
@@ -233,13 +249,16 @@ class Registration:
     def _validate(self, given: SubscriptionBatch) -> pa.Table:
         """The rows that are valid by themselves, the last of each id, as `_STAGED`."""
         batch = tabular.from_table(given.table, None, given.locate)
-        table = self._complete(batch.table, given.table)
+        as_given = table = self._with_options(batch.table, given.table)
+        if _is_import(table):
+            with self._database.reading() as connection:
+                table = self._with_kept(connection, table, FIELDS[2:])
+            as_given = _with_column(as_given, _SEEN.name, table[_SEEN.name])
+        table = self._complete(table)
         if screened := dict(self._policy.screen(table) if self._policy.screen else ()):
             table = _without_queries(table, screened)
         ids, index = table["subscription_id"], self._policy.judge()
-        checked, wrong_lookups = admission.stand_ins(table, self._policy.lookups, self._owners)
-        errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table)) | dict(_compile(index, checked))
-        errors |= wrong_lookups | screened
+        errors = self._faults(table, index) | screened
         self._batches.append(Registered(ids, frozenset(errors), batch.locate))
         self._refused += given.refused
         for row, error in errors.items():
@@ -254,29 +273,40 @@ class Registration:
             self._cautions.add_unindexed(index, self._batches[-1:])
         last = {name: row for row, name in enumerate(ids.to_pylist()) if row not in errors}
         rows = pa.array(sorted(last.values()), pa.int64())
-        columns = [*table.take(rows).columns, pa.repeat(len(self._batches) - 1, len(rows)), rows]
+        columns = [*as_given.take(rows).columns, pa.repeat(len(self._batches) - 1, len(rows)), rows]
         return pa.table(columns, schema=_STAGED).combine_chunks()
+
+    def _faults(self, table: pa.Table, index: _core.Index) -> dict[int, SardonyxError]:
+        """The errors of the complete rows that are invalid by themselves. The others are compiled into `index`."""
+        checked, wrong_lookups = admission.stand_ins(table, self._policy.lookups, self._owners)
+        errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table)) | dict(_compile(index, checked))
+        return errors | wrong_lookups
 
     def _owners(self, ids: Sequence[str]) -> Mapping[str, str]:
         tenant = self._policy.scope.tenant
         return Holdings(self._database).owners(ids) if tenant is None else dict.fromkeys(ids, tenant.tenant_id)
 
-    def _complete(self, fields: pa.Table, given: pa.Table) -> pa.Table:
-        """The rows with their language, their stream's prefixes and their own options."""
+    def _with_options(self, fields: pa.Table, given: pa.Table) -> pa.Table:
+        """The rows with their own options."""
         columns: dict[str, Any] = {name: fields[name] for name in FIELDS}
-        columns["language"] = pc.fill_null(fields["language"], "xpath")
-        if self._policy.default_stream is not None:
-            columns["stream"] = pc.fill_null(fields["stream"], self._policy.default_stream)
-        for stream, prefixes in self._policy.namespaces.items():
-            for language in (*FILTER_LANGUAGES, "xquery", "xscl"):
-                applies = pc.and_(pc.equal(columns["stream"], stream), pc.equal(columns["language"], language))
-                default = pc.if_else(applies, json.dumps(dict(prefixes(language))), None)
-                columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
         for name, type_ in ((each.name, each.type) for each in (*OPTIONS, *STATUS, OMITTED)):
             is_given = self._policy.row_options and name in given.column_names
             columns[name] = given[name].cast(type_) if is_given else pa.nulls(given.num_rows, type_)
             if (value := getattr(self._status, name, None)) is not None:
                 columns[name] = pc.fill_null(columns[name], value)
+        return pa.table(columns | {_SEEN.name: pa.nulls(given.num_rows, _SEEN.type)})
+
+    def _complete(self, table: pa.Table) -> pa.Table:
+        """The rows with their language, their stream and their stream's prefixes."""
+        columns: dict[str, Any] = {name: table[name] for name in table.column_names}
+        columns["language"] = pc.fill_null(table["language"], "xpath")
+        if self._policy.default_stream is not None:
+            columns["stream"] = pc.fill_null(table["stream"], self._policy.default_stream)
+        for stream, prefixes in self._policy.namespaces.items():
+            for language in (*FILTER_LANGUAGES, "xquery", "xscl"):
+                applies = pc.and_(pc.equal(columns["stream"], stream), pc.equal(columns["language"], language))
+                default = pc.if_else(applies, json.dumps(dict(prefixes(language))), None)
+                columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
         return pa.table(columns)
 
     def _invalid_fields(self, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
@@ -391,9 +421,15 @@ class Registration:
                 if name in missing:
                     yield row, InvalidFieldError(f"there is no endpoint {self._policy.scope.shown(name)!r}")
 
+    def _write_part(self, part: pa.RecordBatch) -> int:
+        transaction = partial(self._write, [part])
+        return transaction() if self._policy.follower is None else self._policy.follower.run(transaction)
+
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
+            if self._policy.precondition is not None:
+                self._policy.precondition(connection)
             references = [self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted]
             references = references if self._policy.checks_references else []
             checks = (self._wrong_once_per, *references, self._unfit_for_lookups, self._idle_areas, _chained_pauses)
@@ -402,12 +438,12 @@ class Registration:
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
             paused_on_request: set[str | None] = set()
             for part in parts:
-                table, cleared = self._with_kept(connection, self._qualified(pa.Table.from_batches([part])))
+                table, faults = self._merged(connection, pa.Table.from_batches([part]))
+                if self._policy.follower is not None:  # before any refusal is noted, since it may repeat all this
+                    self._policy.follower.prepare(connection, self._moves(connection, table))
+                table = self._without_refused(table, faults)
                 for check in checks:
-                    if errors := dict(check(connection, table)):
-                        for row, error in errors.items():
-                            self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, shown)
-                        table = table.filter([row not in errors for row in range(table.num_rows)])
+                    table = self._without_refused(table, dict(check(connection, table)))
                 ids = table["subscription_id"]
                 orphans.note(ids.to_pylist(), ids.filter(pc.equal(table["language"], "xscl")).to_pylist())
                 _note_pauses(connection, table, self._status.at)
@@ -420,10 +456,8 @@ class Registration:
                 paused_on_request.update(ids.filter(table["paused"]).to_pylist())
                 if self._policy.stream_warning:
                     self._note_streams(table)
-                for subscription_id in table["subscription_id"].to_pylist() if cleared else ():
-                    for name in cleared.get(subscription_id, ()):
-                        self._cleared[name] += 1
-                        self._first_cleared.setdefault(name, shown(subscription_id))
+                if self._policy.follower is not None:
+                    self._policy.follower.move(connection)
             paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
             self._paused += (shown(name) for name in connection.scalars(paused) if name not in paused_on_request)
             self._orphaned += orphans.settle()
@@ -442,25 +476,63 @@ class Registration:
         for stream, first in zip(streams.to_pylist(), firsts.to_pylist(), strict=True):
             self._streams.setdefault(stream, first)
 
-    def _with_kept(self, connection: sa.Connection, table: pa.Table) -> tuple[pa.Table, dict[str, list[str]]]:
-        """Imported rows with the stored options that they omit; and by id, the stored fields that they clear."""
-        cleared: dict[str, list[str]] = {}
-        if table[OMITTED.name].null_count:
-            return table, cleared
-        rows = {name: row for row, name in enumerate(table["subscription_id"].to_pylist())}
-        omitted = table[OMITTED.name].to_pylist()
-        bits = {name: 1 << bit for bit, name in enumerate(OPTIONS.names) if self._options[name] is None}
-        values = table.select(["stream", *bits]).to_pydict()
-        for subscription_id, *stored in _stored(connection, list(rows), values):
-            row = rows[subscription_id]
-            for name, former in zip(values, stored, strict=True):
-                if omitted[row] & bits.get(name, 0):
-                    values[name][row] = former
-                elif former is not None and values[name][row] is None:
-                    cleared.setdefault(subscription_id, []).append(name)
-        for subscription_id in Holdings(connection).suspended().intersection(rows):
-            cleared.setdefault(subscription_id, []).append("suspension")
-        return pa.table({name: values.get(name, table[name]) for name in _STAGED.names}, schema=_STAGED), cleared
+    def _without_refused(self, table: pa.Table, errors: Mapping[int, SardonyxError]) -> pa.Table:
+        for row, error in errors.items():
+            self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, self._policy.scope.shown)
+        return table.filter([row not in errors for row in range(table.num_rows)]) if errors else table
+
+    def _merged(self, connection: sa.Connection, staged: pa.Table) -> tuple[pa.Table, dict[int, SardonyxError]]:
+        """Staged rows as they are to be stored, and the errors of those that an edit has made invalid meanwhile."""
+        if not _is_import(staged):
+            return self._qualified(self._complete(staged)), {}
+        kept = [name for name in KEPT if self._options.get(name) is None]
+        table = self._complete(self._with_kept(connection, staged, kept))
+        is_outdated = pc.not_equal(*(pc.fill_null(each[_SEEN.name], -1) for each in (staged, table)))
+        faults = {}
+        if rows := pc.indices_nonzero(is_outdated.combine_chunks()).to_pylist():
+            again = self._with_options(table, staged).take(rows)  # as in validation, without the stored options
+            faults = {rows[at]: error for at, error in self._faults(again, self._policy.judge()).items()}
+        return self._qualified(table), faults
+
+    def _with_kept(self, connection: sa.Connection, table: pa.Table, fields: Sequence[str]) -> pa.Table:
+        """Imported rows with the stored values of those of some fields that they omit, and with `_SEEN`."""
+        scope = self._policy.scope
+        ids = table["subscription_id"].to_pylist()
+        names = list({scope.stored(name) for name in ids if name and is_storable(name)})
+        found = {scope.shown(name): rest for name, *rest in _stored(connection, names, ("version", *fields))}
+        values = table.select(fields).to_pydict() if found else {}
+        versions: list[int | None] = [None] * len(ids)
+        for row, omitted in enumerate(table[OMITTED.name].to_pylist() if found else ()):
+            if ids[row] not in found:
+                continue
+            versions[row], *cells = found[ids[row]]
+            stored = dict(zip(fields, cells, strict=True))
+            stored |= {name: scope.shown(stored[name]) for name in ("stream", "endpoint") if stored.get(name)}
+            # Where the row lacks a field, a reader has put the default of the whole call, or the language `xpath`.
+            kept = {name for name in fields if omitted & KEPT[name] and (name == "language" or not values[name][row])}
+            for name in kept:
+                values[name][row] = stored[name]
+            if "namespaces" in kept and self._follows_profile(stored, values["stream"][row], values["language"][row]):
+                values["namespaces"][row] = None
+        for name, column in (values | {_SEEN.name: versions}).items():
+            table = _with_column(table, name, pa.array(column, _STAGED.field(name).type))
+        return table
+
+    def _follows_profile(self, stored: Mapping[str, Any], stream: str | None, language: str | None) -> bool:
+        """Whether a subscription has the prefixes of its stream's profile, and needs others for its new fields."""
+        profiles = self._policy.namespaces
+        if (stream, language) == (stored["stream"], stored["language"]):
+            return False
+        if stream not in profiles or stored["stream"] not in profiles:
+            return False
+        return _is_same_json(stored["namespaces"], json.dumps(dict(profiles[stored["stream"]](stored["language"]))))
+
+    def _moves(self, connection: sa.Connection, table: pa.Table) -> dict[str, str]:
+        """By stored id, the former endpoint of each subscription to which a row gives another one."""
+        rows = self._effective(table).select(["subscription_id", "endpoint"]).drop_null()
+        wanted = dict(zip(rows["subscription_id"].to_pylist(), rows["endpoint"].to_pylist(), strict=True))
+        stored = _stored(connection, list(wanted), ["endpoint"])
+        return {name: former for name, former in stored if former not in (None, wanted[name])}
 
     def _locator(self, staged: pa.Table) -> Callable[[int], str] | None:
         locate = self._batches[staged["batch"][0].as_py()].locate
@@ -482,6 +554,14 @@ class Registration:
             # A row that replaces a join by a filter may break a cycle.
             index.unregister(table.filter(pc.not_equal(table["language"], "xscl"))["subscription_id"].to_pylist())
             yield from ((rows[at], error) for at, error in _compile(index, table.take(rows)))
+
+
+def _is_import(table: pa.Table) -> bool:
+    return table[OMITTED.name].null_count < table.num_rows
+
+
+def _with_column(table: pa.Table, name: str, column: Any) -> pa.Table:
+    return table.set_column(table.column_names.index(name), name, column)
 
 
 def _stored(connection: sa.Connection, ids: Sequence[str], fields: Iterable[str]) -> Iterator[Sequence[Any]]:
@@ -587,6 +667,13 @@ def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -
     wanted, known = {name for name in names if name is not None}, tables.endpoint.c.endpoint_id
     found = sa.select(known).where(known.in_(list(filter(is_storable, wanted))))
     return wanted and wanted - set(connection.scalars(found))
+
+
+def lock_subscriptions(connection: sa.Connection) -> None:
+    """Keep other writers from changing subscriptions until a write transaction ends, without a new version."""
+    connection.execute(sa.select(tables.store.c.version).with_for_update())
+    with careful_mode():
+        notifications.flush(connection)
 
 
 def next_version(connection: sa.Connection) -> int:

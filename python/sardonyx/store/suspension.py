@@ -47,22 +47,21 @@ def suspend(connection: sa.Connection, reasons: Mapping[str, str], now: datetime
     connection.execute(statement.values(silence_told_at=None, **values), rows)
 
 
-def pause(database: Database, subscription_id: str, now: datetime) -> None:
+def pause(connection: sa.Connection, subscription_id: str, now: datetime) -> None:
     """Stop matching a subscription, if it exists. Documents that wait for its delay are still matched with it.
 
     Raises `InvalidFieldError` for a join whose stream a running join reads.
     """
     is_it = (_subscription.subscription_id == subscription_id) & ~IS_PAUSED
-    with database.writing() as connection:
-        version = next_version(connection)
-        if joins := [row | {"paused": True} for row in chained_pauses.stored_joins(connection, is_it)]:
-            for _, error in chained_pauses.refusals(connection, joins):
-                raise error
-            if may_rebuild(connection):
-                join_rebuilds.pause(connection, is_it, now)
-        keep_delayed(connection, version, is_it)
-        paused = sa.update(tables.subscription).where(is_it)
-        connection.execute(paused.values(version=version, suspended_at=now, suspended_reason=PAUSED))
+    version = next_version(connection)
+    if joins := [row | {"paused": True} for row in chained_pauses.stored_joins(connection, is_it)]:
+        for _, error in chained_pauses.refusals(connection, joins):
+            raise error
+        if may_rebuild(connection):
+            join_rebuilds.pause(connection, is_it, now)
+    keep_delayed(connection, version, is_it)
+    paused = sa.update(tables.subscription).where(is_it)
+    connection.execute(paused.values(version=version, suspended_at=now, suspended_reason=PAUSED))
 
 
 def add_strikes(

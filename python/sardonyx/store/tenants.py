@@ -18,7 +18,6 @@ from sardonyx.store.joins import uptime
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.scope import NOTICES, Scope, Tenant, tenant_of
 from sardonyx.store.sizes import bytes_of
-from sardonyx.store.status import IS_SUSPENDED
 
 __all__ = ["ENDPOINT_COLUMNS", "WEIGHTS", "Holdings", "Registration", "delete", "delete_history", "save"]
 
@@ -111,11 +110,6 @@ class Holdings:
         key = _subscription.subscription_id
         parts = (subscription_ids[start : start + 1000] for start in range(0, len(subscription_ids), 1000))
         return {name for part in parts for (name,) in self._rows(sa.select(key).where(key.in_(part)))}
-
-    def suspended(self) -> set[str]:
-        """The suspended subscriptions, without the paused ones."""
-        asked = sa.select(_subscription.subscription_id).where(IS_SUSPENDED)
-        return {name for (name,) in self._rows(asked)}
 
     def readers(self, prefix: str, streams: Collection[str]) -> list[str]:
         """A tenant's subscriptions whose `stream` is one of these."""

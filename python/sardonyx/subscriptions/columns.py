@@ -21,7 +21,7 @@ from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.partitions import with_partition
 from sardonyx.subscriptions.restrictions import RESTRICTIONS, unapplied
 from sardonyx.subscriptions.switches import is_switch
-from sardonyx.subscriptions.tabular import PAUSED, SubscriptionBatch, from_table, refusing
+from sardonyx.subscriptions.tabular import LACKING, PAUSED, SubscriptionBatch, from_table, lacking_bits, refusing
 from sardonyx.system.json_objects import RepeatedNameError, check_names
 
 __all__ = [
@@ -157,6 +157,9 @@ def from_fields(table: pa.Table, options: ReadOptions, locate: Callable[[int], s
     table = with_partition(table, options.partition)
     table = table.rename_columns(SUBSCRIPTIONS.field_names(table.column_names))
     rows = from_table(with_plain_languages(table), options.defaults, locate).table
+    if options.for_service:
+        lacking = pa.scalar(lacking_bits(table.column_names), LACKING.type)
+        rows = rows.append_column(LACKING, pa.repeat(lacking, rows.num_rows))
     cells = {}
     for name, column in zip(table.column_names, table.columns, strict=True):
         if not is_control(name) and not (options.for_service and name in SERVICE_FIELDS):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
@@ -35,6 +35,7 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
     has_warned = False
     for chunk in columns.chunks(records, path, options):
         accepted, lines, extras, letters = [], [], [], []
+        lacking_bits = []
         for line, value in chunk:
             extra = None
             try:
@@ -53,7 +54,11 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
                 continue
             lines.append(line)
             extras.append(extra)
+            if options.for_service:
+                lacking_bits.append(tabular.lacking_bits(_fields_in(value)))
         table = tabular.apply_defaults(columns.with_plain_languages(tabular.table_of(accepted)), options.defaults)
+        if options.for_service:
+            table = table.append_column(tabular.LACKING, pa.array(lacking_bits, tabular.LACKING.type))
         given = {name for extra in extras if extra for name in extra}
         names = sorted(given.union(SERVICE_FIELDS) if options.for_service else filter(columns.is_control, given))
         cells = {
@@ -65,6 +70,11 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
             yield from tabular.notices(f"{path}: only the service uses {', '.join(sorted(used))}; ignored here")
         batch = SubscriptionBatch(table, tuple(letters), columns.places(str(path), lines))
         yield columns.with_controls(batch, cells, options)
+
+
+def _fields_in(record: Any) -> Container[str]:
+    """The fields that an object or an array gives."""
+    return record if isinstance(record, dict) else tabular.FIELDS[: len(record)]
 
 
 def _with_partition(value: dict[str, Any], partition: Partition) -> dict[str, Any]:

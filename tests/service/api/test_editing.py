@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from sardonyx.service.accounts import editing
+from sardonyx.service.accounts import moving
 from sardonyx.store.service.delivery.redirecting import redirect
 from tests.service.channels.conftest import mailbox as mailbox
 from tests.service.tenants.conftest import JOIN, on_both
@@ -118,47 +118,113 @@ def test_a_corrected_address_gets_the_missed_matches_under_the_new_name(site, ma
     assert user.publish("news", "go", article("Go 1"))["subscriptions"] == ["rust"]
 
 
-@pytest.mark.usefixtures("only_settle")
-def test_waiting_matches_follow_a_new_endpoint_unless_it_is_put(site):
-    operator = site.start()
-    user = site.tenant("acme")
-    for name in ("old", "new"):
+def add_paused(user, *names):
+    for name in names:
         user.ok("PUT", f"/v1/endpoints/{name}", {"url": "http://127.0.0.1:9/"})
         user.ok("POST", f"/v1/endpoints/{name}/pause")
+
+
+@on_both
+@pytest.mark.usefixtures("only_settle")
+def test_waiting_matches_follow_a_new_endpoint(site):
+    operator = site.start()
+    user = site.tenant("acme")
+    add_paused(user, "old", "older", "new")
     user.subscribe("made", "<b>{/a}</b>", language="xquery", endpoint="old")
     user.subscribe("slow", "/a", endpoint="old", delay_seconds=0.001)
-    user.subscribe("put", "/a", endpoint="old")
+    for name in ("put", "row", "refused", "cleared"):
+        user.subscribe(name, "/a", endpoint="old")
+    user.subscribe("other", "/a", endpoint="older")
     operator.publish("shop", "d", "<a/>")
     (before,) = user.get("/v1/notifications?subscription_id=made")
     for name in ("made", "slow"):
         user.ok("PATCH", f"/v1/subscriptions/{name}", {"endpoint": "new"})
     user.subscribe("put", "/a", endpoint="new")
+    user.subscribe("cleared", "/a", endpoint=None)
+    rows = [{"id": name, "query": "/a", "endpoint": "new"} for name in ("row", "other")]
+    refused = {"id": "refused", "query": "/a", "endpoint": "new", "once_per_seconds": 5}
+    assert user.load([*rows, refused])["refused_count"] == 1
     site.settle()
-    log = site.service.account("acme").notifications()
-    assert {each.subscription_id: each.endpoint for each in log} == {"made": "new", "slow": "new", "put": "old"}
+    endpoints = {each.subscription_id: each.endpoint for each in site.service.account("acme").notifications()}
+    moved = dict.fromkeys(("made", "slow", "put", "row", "other"), "new")
+    assert endpoints == moved | {"refused": "old", "cleared": "old"}
     (after,) = user.get("/v1/notifications?subscription_id=made")
     assert after == before | {"number": after["number"]}
+
+
+@pytest.mark.usefixtures("only_settle")
+def test_a_put_keeps_the_stream_and_the_endpoint_that_it_omits(site):
+    def put(**fields):
+        user.ok("PUT", "/v1/subscriptions/s", fields)
+        return [user.get("/v1/subscriptions/s")[name] for name in ("stream", "endpoint", "once_per")]
+
+    user = site.start()
+    add_paused(user, "partner")
+    assert put(query="/a", stream="public", endpoint="partner", once_per="/a/@k") == ["public", "partner", "/a/@k"]
+    assert put(query="//a") == ["public", "partner", None]
+    assert user.publish("internal", "secret", "<a/>")["subscriptions"] == []
+    assert put(query="//a", endpoint=None) == ["public", None, None]
+    assert put(query="//a", stream=None) == [None, None, None]
+
+
+@pytest.mark.usefixtures("only_settle")
+def test_a_put_keeps_the_schedule_and_the_owner_that_it_omits(site):
+    def put(**fields):
+        state = user.ok("PUT", "/v1/endpoints/daily", fields)
+        return [state[name] for name in ("digest_at", "quiet_hours", "time_zone", "owner")], user.get(
+            "/v1/subscriptions"
+        )
+
+    user = site.start()
+    add_paused(user, "desk")
+    url = "http://127.0.0.1:9/token"
+    first = put(url=url, digest_at=["08:00"], quiet_hours="22:00-07:00", time_zone="Asia/Tokyo", owner="desk")
+    assert first[0] == [["08:00"], "22:00-07:00", "Asia/Tokyo", "desk"]
+    assert put(url=f"{url}2") == first
+    masked = user.get("/v1/endpoints/daily")["url"]
+    assert put(url=masked, digest_at=None, owner=None) == ([[], "22:00-07:00", "Asia/Tokyo", None], [])
+    assert put(url=masked, quiet_hours=None) == ([[], None, None, None], [])
+    assert masked != site.service.endpoint("daily").url == f"{url}2"
+
+
+@on_both
+@pytest.mark.usefixtures("only_settle")
+def test_an_endpoint_with_a_backlog_is_removed_only_on_request(site):
+    user = site.start()
+    add_paused(user, "now", "later", "page")
+    for name in ("now", "later", "page"):
+        user.subscribe(name, "/a", endpoint=name, delay_seconds=3600 if name == "later" else None)
+    user.publish("shop", "d", "<a/>")
+    for name in ("now", "later", "page"):
+        user.ok("DELETE", f"/v1/subscriptions/{name}")
+        assert "still wait for the endpoint (1)" in user.refused(409, "DELETE", f"/v1/endpoints/{name}")
+    for name in ("now", "later"):
+        assert user.ok("DELETE", f"/v1/endpoints/{name}?discard=true") == {"undelivered": 1}
+    add_paused(user, "later")
+    assert user.ok("DELETE", "/v1/endpoints/later") == {"undelivered": 0}
+    visitor = Visitor(site, user.key)
+    assert "notifications still wait" in text_of(visitor.post("/endpoints/page/remove"))
+    visitor.post("/endpoints/page/remove", discard="true")
+    assert user.get("/v1/endpoints") == []
 
 
 @on_both
 @pytest.mark.usefixtures("only_settle")
 def test_an_endpoint_changes_together_with_its_waiting_matches_or_not_at_all(site, monkeypatch):
-    def fail(connection, **names):
-        redirect(connection, **names)
+    def fail(connection, moves):
+        redirect(connection, moves)
         raise OSError(errno.ENOSPC, "the disk is full")
 
     def endpoints():
         return [site.service.subscription("s").endpoint, *(each.endpoint for each in site.service.notifications())]
 
     operator = site.start()
-    for name in ("old", "new"):
-        operator.ok("PUT", f"/v1/endpoints/{name}", {"url": "http://127.0.0.1:9/"})
-        operator.ok("POST", f"/v1/endpoints/{name}/pause")
+    add_paused(operator, "old", "new")
     operator.subscribe("s", "/a", endpoint="old")
     operator.publish("shop", "d", "<a/>")
     operator.refused(422, "PATCH", "/v1/subscriptions/s", {"endpoint": "new", "query": "/a["})
     with monkeypatch.context() as patch:
-        patch.setattr(editing, "redirect", fail)
+        patch.setattr(moving, "redirect", fail)
         operator.refused(507, "PATCH", "/v1/subscriptions/s", {"endpoint": "new"})
     assert endpoints() == ["old", "old"]
     operator.ok("PATCH", "/v1/subscriptions/s", {"endpoint": "new"})

@@ -91,7 +91,7 @@ def test_a_row_has_the_fields_and_prefixes_of_a_put(client: TestClient, service:
     assert (service.register_many(path).registered, exported(client)) == (1, expected)
 
 
-def test_absent_fields_stay_and_cleared_ones_are_reported(client: TestClient) -> None:
+def test_absent_fields_stay_and_empty_ones_are_cleared(client: TestClient) -> None:
     add_endpoint(client)
     add_endpoint(client, "other")
     client.put("/v1/subscriptions/s", json=FIELDS)
@@ -99,11 +99,56 @@ def test_absent_fields_stay_and_cleared_ones_are_reported(client: TestClient) ->
     assert report["warnings"] == ["subscriptions.csv:1: these columns are ignored: 'endpont'"]
     assert {**FIELDS, "query": "//cap:area"}.items() <= exported(client)["s"].items()
     report = send(client, LINES, '{"id": "s", "query": "/*", "area": null}', endpoint="other")
-    assert [each.split()[4] for each in report["warnings"]] == ["stream", "area"]
-    assert {**OPTIONS, "area": None, "endpoint": "other"}.items() <= exported(client)["s"].items()
-    report = send(client, CSV, "id,query,endpoint\ns,/*,\n")
-    assert report["warnings"] == ["rows that clear the endpoint of a subscription: 1, the first: 's'"]
-    assert exported(client)["s"]["endpoint"] is None
+    assert report["warnings"] == []
+    assert {**FIELDS, "query": "/*", "area": None, "endpoint": "other"}.items() <= exported(client)["s"].items()
+    assert send(client, CSV, "id,query,endpoint,stream\ns,/*,,\n")["warnings"] == []
+    assert {"endpoint": None, "stream": None}.items() <= exported(client)["s"].items()
+
+
+def test_every_format_keeps_the_fields_that_it_lacks(client: TestClient) -> None:
+    fields = {"language": "xquery", "namespaces": {"p": "urn:p"}, "stream": "alerts"}
+    fields |= {"ignore_namespaces": True, "notify_empty": True}
+    client.put("/v1/subscriptions/s", json={"query": "/a", **fields}).raise_for_status()
+    table = pa.table({"id": ["s"], "query": ["<r>{//p:a}</r>"]})
+    row = table.to_pylist()[0]
+    files = {
+        CSV: "id,query\ns,<r>{//p:a}</r>",
+        XLSX: workbook(A=[list(row), list(row.values())]),
+        JSON: json.dumps([list(row.values())]),
+        LINES: json.dumps(row),
+        YAML: yaml.safe_dump({"subscriptions": [row]}),
+        PARQUET: parquet(table),
+        ARROW: arrow(table),
+    }
+    for kind, content in files.items():
+        assert send(client, kind, content)["refused"] == [], kind
+        assert {"query": row["query"], **fields}.items() <= exported(client)["s"].items(), kind
+    send(client, LINES, json.dumps({"id": "s", "query": "/a"} | dict.fromkeys(fields)))
+    assert [exported(client)["s"][name] for name in fields] == ["xpath", None, None, False, False]
+
+
+def test_the_prefixes_of_a_profile_follow_a_new_stream(tmp_path: Path) -> None:
+    with connect(make(tmp_path, streams={"alerts": {"profile": "cap"}, "news": {"profile": "atom"}})) as client:
+        client.put("/v1/subscriptions/s", json={"query": "//cap:info", "stream": "alerts"})
+        client.put("/v1/subscriptions/own", json={"query": "//p:a", "stream": "alerts", "namespaces": {"p": "urn:p"}})
+        report = send(client, CSV, "id,query,stream\ns,//atom:entry,news\nown,//p:b,news")
+        assert (report["registered"], exported(client)["own"]["namespaces"]) == (2, {"p": "urn:p"})
+
+
+def test_a_row_is_checked_with_the_fields_that_a_put_changed_meanwhile(
+    client: TestClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.put("/v1/subscriptions/s", json={"query": "/a", "language": "xquery"})
+    write = Registration._write
+
+    def after_put(*arguments: Any) -> int:
+        monkeypatch.setattr(Registration, "_write", write)
+        client.put("/v1/subscriptions/s", json={"query": "/b"}).raise_for_status()
+        return write(*arguments)
+
+    monkeypatch.setattr(Registration, "_write", after_put)
+    (refusal,) = send(client, CSV, "id,query\ns,<r>{/a}</r>")["refused"]
+    assert (refusal["source"], exported(client)["s"]["query"]) == ("subscriptions.csv:2", "/b")
 
 
 def test_an_import_keeps_what_a_put_changed_meanwhile(client: TestClient, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -317,9 +362,7 @@ def test_filters_that_are_only_words_get_one_warning(client: TestClient) -> None
 @pytest.mark.parametrize(
     ("kind", "template"), [(CSV, "id,query,{}\ns,/a,{}\n"), (LINES, '{{"id": "s", "query": "/a", "{}": {}}}')]
 )
-def test_only_an_ignored_switch_gets_a_warning(client: TestClient, kind: str, template: str) -> None:
-    assert send(client, kind, template.format("enabled", "true"))["warnings"] == []
-    (warning,) = send(client, kind, template.format("enabled", "false"))["warnings"]
-    assert "still match: 1, such as 's'. Set their field 'paused' to true" in warning
-    assert send(client, kind, template.format("paused", "true"))["warnings"] == []
-    assert exported(client)["s"]["paused"] is True
+def test_a_switch_pauses_and_resumes(client: TestClient, kind: str, template: str) -> None:
+    for column, cell, is_paused in (("enabled", "false", True), ("enabled", "true", False), ("paused", "true", True)):
+        assert send(client, kind, template.format(column, cell))["warnings"] == []
+        assert exported(client)["s"]["paused"] is is_paused

@@ -70,7 +70,7 @@ def nodes(folder, **settings):
 
 
 def holders(database, lock=Lock.DELIVERY):
-    return [pid for (pid,) in sql(database, Namespace("public").select_holders(lock))]
+    return [pid for (pid,) in sql(database, Namespace("sardonyx").select_holders(lock))]
 
 
 def end_lock_session(database):

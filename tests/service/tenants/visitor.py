@@ -18,14 +18,14 @@ class Visitor:
         if key is not None:
             assert self.post("/sign-in", key=key).status_code == 200
 
-    def send(self, method, path, form=None, **headers):
+    def send(self, method, path, form=None, *, follows=True, **headers):
         own = {"Authorization": "", "Accept": "text/html", "Cookie": f"sardonyx={self.cookie}"}
         own |= {"Sec-Fetch-Site": headers.pop("site", "same-origin")}
         response = self.client.request(method, path, data=form, headers=own | headers, follow_redirects=False)
         self.client.cookies.clear()
         if found := re.match(r'sardonyx="?([\w-]*)', response.headers.get("set-cookie", "")):
             self.cookie = found[1]
-        return self.get(response.headers["location"]) if response.status_code == 303 else response
+        return self.get(response.headers["location"]) if follows and response.status_code == 303 else response
 
     def get(self, path):
         return self.send("GET", path)

@@ -8,12 +8,13 @@ from pathlib import Path
 from click.testing import CliRunner
 
 from sardonyx.cli import main
-from tests.support.databases import sql
+from tests.support.databases import sql, use_default_search_path
 
 
 def follow_in_database(page: str, database: str, folder: Path) -> tuple[int, str]:
     """Compare the rows of each statement with the page. Returns the number of examples, and the output of Python."""
     blocks = re.findall(r"```(\w+)\n(.*?)```|^    sardonyx (relational [^\n]*)$", page, re.DOTALL | re.MULTILINE)
+    use_default_search_path(database)
     printed = ""
     output = io.StringIO()
     files = iter(("rules.csv", "summaries.csv"))

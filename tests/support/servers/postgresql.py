@@ -102,6 +102,8 @@ class Servers:
         settings += " -c shared_buffers=1GB -c max_prepared_transactions=2"
         # Sardonyx must not rely on UTC and ISO. In this zone, the first moment of the year 1 is in the year 1 BC.
         settings += " -c TimeZone=America/New_York -c DateStyle=SQL,DMY"
+        # For the tests' own SQL. `databases.use_default_search_path` undoes it.
+        settings += " -c search_path=public,sardonyx"
         settings += "".join(f" -c {name}={value}" for name, value in parameters.items())
         started = time.monotonic()
         try:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
@@ -45,7 +45,9 @@ from sardonyx.publishing.references import UNSTORED, References
 from sardonyx.publishing.tenants.meter import Meter
 from sardonyx.reports import RegisterReport
 from sardonyx.service.accounts import backtesting, join_backtests, retries
+from sardonyx.service.accounts.changes import Change, ChangedMeanwhileError, Definition, existing, written_state
 from sardonyx.service.accounts.imports import with_options
+from sardonyx.service.accounts.moving import Mover
 from sardonyx.service.accounts.names import name_after_edit
 from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.service.accounts.registration_warnings import (
@@ -61,6 +63,7 @@ from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.sizes import too_long_to_explain
 from sardonyx.service.wiring import Stages
 from sardonyx.store import Delivery as Wishes
+from sardonyx.store import suspension
 from sardonyx.store.columns import PublishedColumns, concatenated, parts_of
 from sardonyx.store.joins import included_samples, join_rebuilds
 from sardonyx.store.lookup import Lookup
@@ -71,8 +74,8 @@ from sardonyx.store.reference_data.admission import NO_AREA
 from sardonyx.store.scope import NOTICES, Scope
 from sardonyx.store.service.keys import Key
 from sardonyx.store.service.maintenance import retention
-from sardonyx.store.status import Status, rename
-from sardonyx.store.subscriptions import Registration, RegistrationPolicy
+from sardonyx.store.status import Status, rename, set_links
+from sardonyx.store.subscriptions import Registration, RegistrationPolicy, lock_subscriptions
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import read
 from sardonyx.subscriptions.cautions import REASONS_TOLD, caution
@@ -262,7 +265,6 @@ class Account(Queries):
         may_publish: bool = True,
         display_name: str | None = None,
         paused: bool | None = None,
-        before_commit: Callable[[Any], None] | None = None,
         replay: bool | None = None,
         with_samples: bool = False,
     ) -> Registered:
@@ -272,62 +274,121 @@ class Account(Queries):
         or a join's block that no stored document matches. A join with `PUBLISH` is refused unless `may_publish`, and
         always if it names the stream `notices`. None keeps the `display_name` and whether it is `paused`, except
         that a search which is named after its words gets the name of its new words. An empty name is none.
-        `before_commit` gets the connection, to write what must change together with the subscription. An edited join
-        starts from the stored documents. So does a new join with `replay=True`, and by default one that looks back.
+        An edited join starts from the stored documents. So does a new join with `replay=True`, and by default one that
+        looks back.
         With `replay=True`, `with_samples` adds the samples of its streams, if a backtest counts them.
         """
-        status = Status(display_name, paused, self.clock.now())
-        with self.metered():
-            subscription = self.complete(subscription)
-            if replay and with_samples and subscription.language == "xscl":
-                before_commit = self._including_samples(subscription, before_commit)
-            return self._register(subscription, wishes, delay, may_publish, status, before_commit, replay)
+        definition = Definition(subscription, wishes or Wishes(), delay, Status(display_name, paused))
+        name = subscription.subscription_id
+        return self.edit(name, lambda _: definition, may_publish=may_publish, replay=replay, with_samples=with_samples)
 
-    def _including_samples(
-        self, join: Subscription, before_commit: Callable[[Any], None] | None
-    ) -> Callable[[Any], None] | None:
-        """Extend `before_commit`, so that it includes the samples in a join that is new."""
-        known = self.subscription(join.subscription_id)
-        if known is not None and known.subscription.language == "xscl":
-            return before_commit
+    def edit(
+        self,
+        subscription_id: str,
+        change: Change,
+        *,
+        may_publish: bool = True,
+        replay: bool | None = None,
+        with_samples: bool = False,
+    ) -> Registered:
+        """Make, change, pause, resume or remove a subscription, in one transaction. The options are as for `register`.
+
+        Queries are compiled and tried before the transaction, which then checks that the subscription is still the one
+        that `change` got. If it is not, the edit starts again. So concurrent edits act as in some serial order.
+
+        A new endpoint also gets the notifications that have not reached the former one. That waits for the event loop;
+        see `moving.on_new_thread`. Raises as `register`, and `UnknownSubscriptionError`.
+        """
+        while True:
+            known = self.subscription(subscription_id)
+            unchanged = partial(self._require_unchanged, subscription_id, known)
+            with suppress(ChangedMeanwhileError):
+                match change(known):
+                    case Definition() as definition:
+                        with self.metered():
+                            return self._register(known, definition, unchanged, may_publish, replay, with_samples)
+                    case Status() as status:
+                        return self._set_status(existing(known, subscription_id), status, unchanged)
+                    case None:
+                        return self._remove(subscription_id)
+
+    def _require_unchanged(self, subscription_id: str, known: StoredSubscription | None, connection: Any) -> None:
+        if written_state(self.subscription_in(connection, subscription_id)) != written_state(known):
+            raise ChangedMeanwhileError
+
+    def _set_status(self, known: StoredSubscription, status: Status, unchanged: Callable[[Any], None]) -> Registered:
+        """Rename or pause a subscription, or set its reader links."""
+        subscription_id = known.subscription.subscription_id
+        name = self.scope.stored(subscription_id)
+        is_renamed = status.display_name not in (None, known.display_name or "")
+        pauses = bool(status.paused) and not known.paused
+        if is_renamed or pauses or status.reader_links is not None:
+            with self.store.writing() as connection:
+                lock_subscriptions(connection)
+                unchanged(connection)
+                if is_renamed:
+                    rename(connection, name, status.display_name or "")
+                if pauses:
+                    suspension.pause(connection, name, self.clock.now())
+                if status.reader_links is not None:
+                    set_links(connection, [name], has_links=status.reader_links)
+        warnings: list[str] = []
+        if pauses:
+            self._publishing.refresh()
+            warnings += self._publishing.population.update_database()
+        return Registered(subscription_id, self._publishing.population.index.version, False, tuple(warnings))
+
+    def _remove(self, subscription_id: str) -> Registered:
+        name = self.scope.stored(subscription_id)
+        if self.store.unregister(name):
+            raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
+        self.stages.keys.forget(name)
+        self.stages.tenants.strikes.forgive(name)
+        self._publishing.refresh()
+        self._publishing.population.update_database()
+        return Registered(subscription_id, self._publishing.population.index.version, is_new=False)
+
+    def _including_samples(self, known: StoredSubscription | None, join: Subscription) -> Callable[[Any], None] | None:
+        """The function that includes the samples in a join, if that is new."""
+        if join.language != "xscl" or (known is not None and known.subscription.language == "xscl"):
+            return None
+        name = self.scope.stored(join.subscription_id)
         streams = join_backtests.sampled_streams(self, self.settings.limits, join)
-
-        def write(connection: Any) -> None:
-            included_samples.include(connection, self.scope, self.scope.stored(join.subscription_id), streams)
-            if before_commit is not None:
-                before_commit(connection)
-
-        return write
+        return lambda connection: included_samples.include(connection, self.scope, name, streams)
 
     def _register(
         self,
-        subscription: Subscription,
-        wishes: Wishes | None,
-        delay: timedelta | None,
+        known: StoredSubscription | None,
+        definition: Definition,
+        unchanged: Callable[[Any], None],
         may_publish: bool,
-        status: Status,
-        before_commit: Callable[[Any], None] | None,
         replay: bool | None,
+        with_samples: bool,
     ) -> Registered:
+        subscription = self.complete(definition.subscription)
         name = subscription.subscription_id
-        known = self.subscription(name)
+        wishes = definition.wishes
+        delay = definition.delay
+        status = replace(definition.status, at=self.clock.now())
         if known is not None and status.display_name is None:
             status = replace(status, display_name=name_after_edit(known, subscription))
         keeps_state = known is not None and status.paused in (None, known.paused)
-        if known is not None and keeps_state and known.is_the_same(subscription, wishes or Wishes(), delay):
-            if status.display_name not in (None, known.display_name or ""):
-                rename(self.store, self.scope.stored(name), status.display_name or "")
-            return Registered(name, self._publishing.population.index.version, is_new=False)
+        if known is not None and keeps_state and known.is_the_same(subscription, wishes, delay):
+            return self._set_status(known, status, unchanged)
+        before_commit = self._including_samples(known, subscription) if replay and with_samples else None
         if self.quotas is not None and (documents := backtesting.over_budget(self, subscription)):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
         if known is not None and known.delay_seconds is not None and delay is None:
             self._publishing.delayed.catch_up()  # or the next publisher would wait for that
         is_replayed = known is not None and subscription.language == "xscl" and self.keeps_state_in_pause(known)
-        report = self._registration(wishes, delay, may_publish, status, before_commit, replay).run([subscription])
+        mover = Mover(self.stages)
+        registration = self._registration(wishes, delay, may_publish, status, mover, replay, unchanged, before_commit)
+        report = registration.run([subscription], part_rows=_PART_ROWS)
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
         self.stages.tenants.strikes.forgive(self.scope.stored(name))
         self._publishing.refresh()
+        mover.finish()
         warnings = [*report.warnings]
         if known is not None and not (is_replayed and self.awaits_replies(subscription)):
             if subscription.language == "xscl" and not (is_replayed or known.is_active):
@@ -337,7 +398,6 @@ class Account(Queries):
         warnings += (caution(name, reason) for reason in self.unindexed_reasons(name))
         warnings += self._publishing.population.update_database()
         warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)
-        area = None if wishes is None else wishes.area
         if subscription.language == "xscl":
             self.stages.joins.rebuild(after_registration=True)
             warnings += join_backtests.warnings(self, self.settings.limits, subscription)
@@ -350,8 +410,8 @@ class Account(Queries):
             else:
                 warnings += joins.order_warnings(self.scope.prefix, [name])
         else:
-            warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
-            if wishes is not None and wishes.once_per is not None:
+            warnings += backtesting.warnings(self, self.settings.limits, subscription, wishes.area, self.references)
+            if wishes.once_per is not None:
                 warnings += backtesting.key_warnings(self, self.settings.limits, subscription, self._has_key(name))
         if (
             delay is not None
@@ -393,16 +453,19 @@ class Account(Queries):
         """Register many subscriptions, from everything that `Broker.register_many` takes; publishing goes on meanwhile.
 
         Those that are refused are in the report, and stop nothing, unless they are more than `max_refused`: that
-        raises `SubscriptionFileError` before anything is written. Rows of files may have every field of a PUT.
-        `may_publish` and `replay` are those of `register`.
+        raises `SubscriptionFileError` before anything is written. Rows of files may have every field of a PUT, and
+        keep the stored value of each field that they lack. Each part of the rows is written by the transaction of
+        `edit`. `may_publish` and `replay` are those of `register`.
         """
+        mover = Mover(self.stages)
         with self.metered():
             if isinstance(subscriptions, str | os.PathLike):
                 subscriptions = with_options(read(subscriptions, defaults, for_service=True))
-            registration = self._registration(wishes, delay, may_publish, Status(at=self.clock.now()), replay=replay)
+            registration = self._registration(wishes, delay, may_publish, Status(at=self.clock.now()), mover, replay)
             report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
         self.stages.tenants.strikes.forgive_all(self.scope.prefix)
         self._publishing.refresh()
+        mover.finish()
         self.stages.joins.rebuild(after_registration=True)
         population = self._publishing.population
         lag = population.update_database()
@@ -422,8 +485,9 @@ class Account(Queries):
         return [reason for _, reason in self._publishing.population.unindexed(ids, self.scope)]
 
     def _registration(
-        self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status,
-        before_commit: Callable[[Any], None] | None = None, replay: bool | None = None,
+        self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status, mover: Mover,
+        replay: bool | None, precondition: Callable[[Any], None] | None = None,
+        before_commit: Callable[[Any], None] | None = None,
     ) -> Registration:  # fmt: skip
         def publish_refusal(stream: str) -> str | None:
             is_tenants = self.tenant_id is None and self.stages.tenants.owner_of(stream).tenant_id is not None
@@ -448,6 +512,8 @@ class Account(Queries):
             screen=self._screen(),
             measure=admission.measure,
             lookups=self.store.lookups,
+            precondition=precondition,
+            follower=mover,
             before_commit=before_commit,
             rebuilds_joins=True,
             replays_new_joins=replay,
@@ -475,13 +541,7 @@ class Account(Queries):
 
     def unregister(self, subscription_id: str) -> None:
         """Remove a subscription. Raises `UnknownSubscriptionError`."""
-        name = self.scope.stored(subscription_id)
-        if self.store.unregister(name):
-            raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
-        self.stages.keys.forget(name)
-        self.stages.tenants.strikes.forgive(name)
-        self._publishing.refresh()
-        self._publishing.population.update_database()
+        self.edit(subscription_id, lambda _: None)
 
     def explain(
         self,

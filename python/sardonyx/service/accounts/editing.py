@@ -1,29 +1,26 @@
-"""Looking after a subscription: pause, resume and rename it, and let its matches follow it to a new endpoint."""
+"""Looking after a subscription: pause, resume and rename it. Each is a change for `Account.edit`."""
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
-from datetime import timedelta
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from sardonyx.errors import SubscriptionError, UnknownSubscriptionError
-from sardonyx.model import Subscription
+from sardonyx.errors import SubscriptionError
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone
-from sardonyx.store import Delivery, Store, status, suspension
+from sardonyx.service.accounts.changes import Change, Definition, existing
+from sardonyx.service.accounts.moving import on_new_thread
 from sardonyx.store.records import Registered, StoredSubscription
-from sardonyx.store.service.delivery.redirecting import redirect
+from sardonyx.store.status import Status
 
 __all__ = ["edit", "losses_by_pause", "pause", "rename", "require", "resume"]
 
 
 def require(account: Account, subscription_id: str) -> StoredSubscription:
     """The subscription of an id. Raises `UnknownSubscriptionError`."""
-    if (known := account.subscription(subscription_id)) is None:
-        raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
-    return known
+    return existing(account.subscription(subscription_id), subscription_id)
 
 
 def losses_by_pause(account: Account, known: StoredSubscription) -> list[str]:
@@ -46,13 +43,14 @@ def pause(account: Account, subscription_id: str) -> Registered:
     The warnings are those of `losses_by_pause`. It blocks. Raises `UnknownSubscriptionError`, and `InvalidFieldError`
     for a join whose stream a running join reads.
     """
-    known, publishing = require(account, subscription_id), account.stages.publishing
-    warnings = losses_by_pause(account, known)
-    if not known.paused:
-        suspension.pause(account.store, account.scope.stored(subscription_id), account.clock.now())
-        publishing.refresh()
-        warnings += publishing.population.update_database()
-    return Registered(subscription_id, publishing.population.index.version, is_new=False, warnings=tuple(warnings))
+    losses: list[str] = []
+
+    def paused(known: StoredSubscription | None) -> Status:
+        losses[:] = losses_by_pause(account, existing(known, subscription_id))
+        return Status(paused=True)
+
+    made = account.edit(subscription_id, paused)
+    return replace(made, warnings=(*losses, *made.warnings))
 
 
 def resume(account: Account, subscription_id: str, *, may_publish: bool = True) -> Registered:
@@ -63,34 +61,20 @@ def resume(account: Account, subscription_id: str, *, may_publish: bool = True) 
 
     It blocks. Raises `UnknownSubscriptionError`, and what `Account.register` does.
     """
-    known = require(account, subscription_id)
-    return account.register(known.subscription, known.wishes, known.delay, may_publish=may_publish, paused=False)
+
+    def resumed(known: StoredSubscription | None) -> Definition:
+        known = existing(known, subscription_id)
+        return Definition(known.subscription, known.wishes, known.delay, Status(paused=False))
+
+    return account.edit(subscription_id, resumed, may_publish=may_publish)
 
 
 def rename(account: Account, subscription_id: str, name: str) -> None:
     """Give a subscription a display name; an empty one shows its id again. It blocks. Raises `InvalidFieldError`."""
     name = name.strip()
-    status.rename(account.store, account.scope.stored(subscription_id), "" if name == subscription_id else name)
+    account.edit(subscription_id, lambda _: Status("" if name == subscription_id else name))
 
 
-async def edit(
-    account: Account, subscription: Subscription, wishes: Delivery, delay: timedelta | None, **options: Any
-) -> Registered:
-    """As `Account.register`. In the same transaction, a new endpoint gets what has not reached the former one."""
-    register = partial(account.register, subscription, wishes, delay, **options)
-    known = await asyncio.to_thread(account.subscription, subscription.subscription_id)
-    if known is None or known.endpoint is None or wishes.endpoint in (None, known.endpoint):
-        return await asyncio.to_thread(register)
-    name, former = account.scope.stored(subscription.subscription_id), account.scope.stored(known.endpoint)
-    move, registered = partial(redirect, subscription_id=name, endpoint_id=former), list[Registered]()
-
-    def write(store: Store, _: str) -> None:
-        registered.append(register(before_commit=move))
-        if account.settings.is_postgresql:  # a publishing transaction may have run beside that one
-            with store.writing() as connection:
-                move(connection)
-
-    # Only with its worker stopped is the cursor of the former endpoint final.
-    await account.stages.delivery.change(former, write)
-    account.stages.log.look()
-    return registered[0]
+async def edit(account: Account, subscription_id: str, change: Change, **options: Any) -> Registered:
+    """`Account.edit` for the event loop."""
+    return await on_new_thread(partial(account.edit, subscription_id, change, **options))

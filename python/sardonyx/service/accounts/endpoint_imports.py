@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -15,7 +16,7 @@ from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination
 from sardonyx.service.accounts.imports import with_options
-from sardonyx.service.schedules import Schedule
+from sardonyx.service.accounts.moving import on_new_thread
 from sardonyx.store import Store
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.delivery import endpoints as stored
@@ -96,7 +97,7 @@ class _Import:
                     await self._ask_to_confirm(row)
         for part in _parts(self._new_owners):
             async with turn:
-                await asyncio.to_thread(self._set_owners, part)
+                await on_new_thread(partial(self._set_owners, part))
 
     async def _put(self, rows: Sequence[EndpointRow], *, may_ask: bool = False) -> list[EndpointRow]:
         """Write rows. Without `may_ask`, those whose recipient must be asked to confirm are returned instead."""
@@ -129,7 +130,7 @@ class _Import:
             try:
                 if row.endpoint_id in errors:
                     raise errors[row.endpoint_id]
-                schedule = self._schedule(row, before)
+                schedule = planner.schedule(row.options, before)
                 planner.check_names(row.endpoint_id, owner, owner in self._rows or scope.stored(owner) in known)
                 values = planner.columns(name, row.destination, schedule, before, row.options)
                 if values.get("confirmation", before and before.confirmation) == "unsent" and not may_ask:
@@ -152,14 +153,6 @@ class _Import:
             except SettingsError as error:
                 errors.append((row.endpoint_id, error))
         return errors
-
-    def _schedule(self, row: EndpointRow, before: Any) -> Schedule:
-        given = row.options
-        if before is not None:
-            kept = {"time_zone": before.time_zone, "quiet_hours": before.quiet_hours}
-            given = {**kept, "digest_at": (before.digest_at or "").split(), **given}
-        zone = given.get("time_zone") or self._account.stages.settings.time_zone
-        return Schedule.of(zone, given.get("digest_at", ()), given.get("quiet_hours"))
 
     def _note(self, row: EndpointRow, before: Any, values: Mapping[str, Any]) -> None:
         if values.get("secret") and row.destination.secret is None:

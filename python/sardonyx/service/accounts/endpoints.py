@@ -7,14 +7,15 @@ import re
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from functools import partial, wraps
-from typing import Any
+from functools import wraps
+from typing import Any, TypedDict, Unpack
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import consent
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination, columns_of
+from sardonyx.service.accounts.moving import on_new_thread
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.schedules import Schedule
 from sardonyx.service.tenants.admission import EndpointRoom
@@ -44,6 +45,17 @@ SWITCHES = ("reader_links", "with_document")
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,100}")
 
 
+class Options(TypedDict, total=False):
+    """The options of an endpoint. One that is left out keeps its value, and None clears any but the `SWITCHES`."""
+
+    owner: str | None
+    digest_at: Sequence[str] | None
+    quiet_hours: str | None
+    time_zone: str | None
+    reader_links: bool | None
+    with_document: bool | None
+
+
 def _in_turn[**Given, Made](
     work: Callable[Given, Coroutine[Any, Any, Made]],
 ) -> Callable[Given, Coroutine[Any, Any, Made]]:
@@ -60,10 +72,9 @@ def _in_turn[**Given, Made](
 
 
 async def put(
-    account: Account, endpoint_id: str, url: str | None = None, *, secret: str | None = None, owner: str | None = None,
+    account: Account, endpoint_id: str, url: str | None = None, *, secret: str | None = None,
     headers: Mapping[str, str] | None = None, channel: str | None = None, recipient: str | None = None,
-    digest_at: Sequence[str] = (), quiet_hours: str | None = None, time_zone: str | None = None, ask: bool = True,
-    only_first_secret: bool = False, reader_links: bool | None = None, with_document: bool | None = None,
+    ask: bool = True, only_first_secret: bool = False, exists: bool | None = None, **options: Unpack[Options],
 ) -> EndpointState:  # fmt: skip
     """Make an endpoint, which gets notifications from now on, or change one, which goes on where it is.
 
@@ -74,12 +85,11 @@ async def put(
     calls `ask_to_confirm`. With `only_first_secret`, the result has no secret if it was a webhook before.
     With `reader_links`, the links in messages to people need no API key. With `with_document`, the results of
     transformations and of joins with `SELECT` come with their documents. None keeps either setting.
+    With `exists`, the endpoint must exist already, or must not.
     Raises `SettingsError`, and `QuotaError`, also for too many confirmation requests.
     """
     destination = Destination(url, secret, headers, channel, recipient)
-    read_schedule = partial(Schedule.of, time_zone or account.stages.settings.time_zone, digest_at, quiet_hours)
-    switches = {"reader_links": reader_links, "with_document": with_document}
-    state, had_secret = await _put(account, endpoint_id, destination, owner, read_schedule, switches)
+    state, had_secret = await _put(account, endpoint_id, destination, options, exists)
     state = replace(state, secret=None) if had_secret and only_first_secret else state
     if state.confirmation != "unsent" or not ask:
         return state
@@ -89,24 +99,30 @@ async def put(
 
 @_in_turn
 async def _put(
-    account: Account, endpoint_id: str, destination: Destination, owner: str | None,
-    read_schedule: Callable[[], Schedule], switches: Mapping[str, Any],
-) -> tuple[EndpointState, bool]:  # fmt: skip
+    account: Account, endpoint_id: str, destination: Destination, options: Mapping[str, Any], exists: bool | None
+) -> tuple[EndpointState, bool]:
     """The endpoint as it is now, and whether it was a webhook before."""
+    owner: str | None = options.get("owner")
     name, stored_owner = account.scope.stored(endpoint_id), account.scope.stored(owner)
 
     def plan() -> tuple[dict[str, Any], Any]:
-        schedule = read_schedule()  # in turn, so that changes keep their order
-        check_destination(account.stages, name, destination)
         known = {row.endpoint_id: row for row in endpoints.named(account.store, filter(None, (name, stored_owner)))}
+        if exists and name not in known:
+            raise SettingsError(f"there is no endpoint {endpoint_id!r}")
+        if exists is False and name in known:
+            raise SettingsError(f"there is an endpoint {endpoint_id!r} already; its page can change it")
         planner = Planner(account, prefix_in(name))
+        schedule = planner.schedule(options, known.get(name))
+        check_destination(account.stages, name, destination)
         planner.check_names(endpoint_id, owner, stored_owner in known)
-        values = planner.columns(name, destination, schedule, known.get(name), switches) | {"owner": stored_owner}
+        values = planner.columns(name, destination, schedule, known.get(name), options)
+        values |= {"owner": stored_owner} if "owner" in options else {}
         planner.take_room(values, known.get(name))
-        tell_owner(account, name, stored_owner)  # first, as a quota may refuse it
+        if "owner" in options:
+            tell_owner(account, name, stored_owner)  # first, as a quota may refuse it
         return values, known.get(name)
 
-    values, before = await asyncio.to_thread(plan)
+    values, before = await on_new_thread(plan)
     new, changed = ({name: values}, {}) if before is None else ({}, {name: values})
     await account.stages.delivery.change_many([name], lambda store, _: endpoints.write(store, new, changed))
     return await _known(account, endpoint_id), before is not None and before.channel is None
@@ -130,6 +146,14 @@ class Planner:
             owner == endpoint_id or prefix_in(stored(owner)) != holder.prefix or not owner_exists
         ):
             raise SettingsError(f"owner is {owner[:200]!r}; it must be another endpoint")
+
+    def schedule(self, options: Mapping[str, Any], row: Any) -> Schedule:
+        """The given schedule, with the parts that it omits from the stored `row`. Raises `SettingsError`."""
+        if row is not None:
+            kept = {"time_zone": row.time_zone, "quiet_hours": row.quiet_hours}
+            options = {**kept, "digest_at": (row.digest_at or "").split(), **options}
+        zone = options.get("time_zone") or self._account.stages.settings.time_zone
+        return Schedule.of(zone, options.get("digest_at") or (), options.get("quiet_hours"))
 
     def columns(
         self, name: str, destination: Destination, schedule: Schedule, row: Any, options: Mapping[str, Any]
@@ -163,21 +187,25 @@ def tell_owner(caller: Account, endpoint_id: str, owner: str | None) -> None:
 
 
 @_in_turn
-async def remove(account: Account, endpoint_id: str) -> int:
-    """Remove an endpoint; returns how many notifications still waited for it, counted up to 10,000.
+async def remove(account: Account, endpoint_id: str, *, discard: bool = False) -> int:
+    """Remove an endpoint; returns how many notifications it discards, counted up to 10,000.
 
-    Raises `SettingsError` if there is none, or subscriptions are delivered to it.
+    Raises `SettingsError` if there is none, or subscriptions are delivered to it. Without `discard`, raises
+    `BacklogError` if notifications wait for it.
     """
-    known = await _known(account, endpoint_id)
+    await _known(account, endpoint_id)
+    name = account.scope.stored(endpoint_id)
+    if await asyncio.to_thread(endpoints.has_unmatched, account.store, name):
+        await asyncio.to_thread(account.stages.publishing.delayed.catch_up)
+    discarded = 0
 
-    def delete(store: Store, name: str) -> None:
-        nonlocal known
-        known = account.endpoint(endpoint_id) or known  # only now is the worker's last cursor saved
-        endpoints.delete(store, name)
+    def delete(store: Store, _: str) -> None:
+        nonlocal discarded
+        discarded = endpoints.delete(store, name, discard=discard)  # only now is the worker's last cursor saved
 
-    await account.stages.delivery.change(account.scope.stored(endpoint_id), delete)
-    await asyncio.to_thread(tell_owner, account, account.scope.stored(endpoint_id), None)
-    return known.waiting
+    await account.stages.delivery.change(name, delete)
+    await asyncio.to_thread(tell_owner, account, name, None)
+    return discarded
 
 
 @_in_turn

@@ -11,11 +11,11 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.model import FILTER_LANGUAGES, Subscription
 from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.store.status import STATUS
-from sardonyx.store.subscriptions import OMITTED, OPTIONS
+from sardonyx.store.subscriptions import KEPT, OMITTED, OPTIONS
 from sardonyx.subscriptions.cautions import caution
 from sardonyx.subscriptions.columns import as_cell
 from sardonyx.subscriptions.sources import LazyBatches
-from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, refusing
+from sardonyx.subscriptions.tabular import FIELDS, LACKING, SubscriptionBatch, lacking_bits, refusing
 from sardonyx.system.json_objects import DECODER, RepeatedNameError
 
 __all__ = ["with_options"]
@@ -56,15 +56,14 @@ def _about_words(table: pa.Table) -> str | None:
 def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
     given = batch.table
     table = given.select(FIELDS)
-    omitted = [(1 << len(OPTIONS)) - 1] * given.num_rows
+    omitted = _omitted(given)
     errors = {}
-    for bit, field in enumerate((*OPTIONS, *STATUS)):
+    for field in (*OPTIONS, *STATUS):
         values: list[str | float | None] = [None] * given.num_rows
         for row, cell in enumerate(given[field.name].to_pylist() if field.name in given.column_names else ()):
             if cell is None:
                 continue
-            if bit < len(OPTIONS):
-                omitted[row] -= 1 << bit
+            omitted[row] &= ~KEPT.get(field.name, 0)
             try:
                 values[row] = _parsed(field.name, cell)
             except ValueError as error:
@@ -73,6 +72,14 @@ def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
         table = table.append_column(field, pa.array(values, field.type))
     table = table.append_column(OMITTED, pa.array(omitted, OMITTED.type))
     return refusing(SubscriptionBatch(table, batch.refused, batch.locate, batch.warnings), errors)
+
+
+def _omitted(given: pa.Table) -> list[int]:
+    """The column `OMITTED`, as if the rows had no options. A text file gives only XPath queries."""
+    has_column = LACKING.name in given.column_names
+    lacking = given[LACKING.name].to_pylist() if has_column else [lacking_bits(["language"])] * given.num_rows
+    options = sum(KEPT[name] for name in OPTIONS.names)
+    return [bits | options for bits in lacking]
 
 
 def _parsed(name: str, cell: str) -> str | float | None:

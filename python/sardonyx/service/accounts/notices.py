@@ -7,20 +7,24 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import partial
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination
+from sardonyx.service.accounts.moving import on_new_thread
 from sardonyx.service.notices.condition_texts import heading, name_of, subject_labels, text_with_advice
 from sardonyx.service.notices.conditions import KINDS
 from sardonyx.store import Delivery
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.service.delivery.endpoints import BacklogError
 from sardonyx.wording import numbered
 
 __all__ = [
@@ -113,7 +117,8 @@ async def unset(account: Account) -> None:
     if (current := await asyncio.to_thread(address, account)) is not None:
         await asyncio.to_thread(account.unregister, SUBSCRIPTION)
         if await asyncio.to_thread(account.user_of, current.endpoint_id) is None:
-            await endpoints.remove(account, current.endpoint_id)
+            with suppress(BacklogError):  # the endpoint stays until its notifications are delivered or discarded
+                await endpoints.remove(account, current.endpoint_id)
 
 
 def check_settings(operator: Account) -> None:
@@ -148,7 +153,7 @@ async def _set(account: Account, channel: str, recipient: str | None, *, resumes
     state = await endpoints.put(account, name, channel=channel, recipient=recipient, ask=False)
     try:
         subscription = Subscription(SUBSCRIPTION, _QUERY, stream=NOTICES)
-        await asyncio.to_thread(account.register, subscription, Delivery(endpoint=name))
+        await on_new_thread(partial(account.register, subscription, Delivery(endpoint=name)))
     except Exception:
         if not is_kept:
             await endpoints.remove(account, name)

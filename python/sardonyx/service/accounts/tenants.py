@@ -82,7 +82,7 @@ async def remove(operator: Account, tenant_id: str) -> bool:
         await asyncio.to_thread(_unregister_all, operator, account)
         async with stages.changing_endpoints[account.scope.prefix]:
             for each in await asyncio.to_thread(account.endpoints):
-                await stages.delivery.change(account.scope.stored(each.endpoint_id), endpoints.delete)
+                await stages.delivery.change(account.scope.stored(each.endpoint_id), endpoints.delete, discard=True)
         await channels.forget_tenant(stages, tenant_id)
         await asyncio.to_thread(tenants.delete_history, operator.store, account.scope)
         await asyncio.to_thread(forget_tenant, operator.store, account.scope)

@@ -118,8 +118,8 @@ def router() -> APIRouter:
     ) -> Any:
         """Import subscriptions from CSV, TSV, Excel, JSON, JSON lines, YAML, Parquet or an Arrow stream.
 
-        A row has the fields of a PUT. If it lacks a delivery option, such as `endpoint`, `area` or `once_per`, the
-        stored value stays. Publishing continues meanwhile. Refused rows are in the response, and stop nothing.
+        A row has the fields of a PUT. If it lacks one, the stored value stays; null or an empty cell clears it.
+        Publishing continues meanwhile. Refused rows are in the response, and stop nothing.
         """
 
         def register(batches: Iterator[SubscriptionBatch]) -> RegisterReport:

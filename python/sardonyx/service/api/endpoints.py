@@ -29,6 +29,7 @@ from sardonyx.service.problems import Problem, documented
 __all__ = ["router"]
 
 Name = Annotated[str, Path(pattern=rf"^(@{NAME}:)?[A-Za-z0-9._-]{{1,100}}$", description="The name of the endpoint.")]
+Discard = Annotated[bool, Query(description="Whether to give up the notifications that still wait for it.")]
 
 
 @cache  # the routes hold no state, so all applications of a process share them
@@ -69,17 +70,21 @@ def router() -> APIRouter:
 
         A recipient that must confirm is sent a link. Webhooks are signed as https://www.standardwebhooks.com says.
         A replaced secret signs for 7 more days by default.
+
+        If `owner`, `digest_at`, `quiet_hours` or `time_zone` is left out, it keeps its value; null clears it.
         """
-        return await endpoints.put(account, endpoint_id, **fields.model_dump(), only_first_secret=True)
+        return await endpoints.put(
+            account, endpoint_id, **fields.model_dump(exclude_unset=True), only_first_secret=True
+        )
 
     @routes.delete("/endpoints/{endpoint_id}", response_model=RemovedState, responses=documented(404, 409), tags=tags)
-    async def remove_endpoint(account: Caller, endpoint_id: Name) -> Any:
-        """Remove an endpoint that no subscription uses. Its pending notifications are not delivered."""
+    async def remove_endpoint(account: Caller, endpoint_id: Name, discard: Discard = False) -> Any:
+        """Remove an endpoint that no subscription uses. If notifications wait for it, that needs `discard`."""
         await require(account, endpoint_id)
         user = await run_in_threadpool(account.user_of, endpoint_id)
         if user is not None:
             raise Problem(409, "endpoint_in_use", f"the subscription {user!r} is delivered to it; change it first")
-        return {"undelivered": await endpoints.remove(account, endpoint_id)}
+        return {"undelivered": await endpoints.remove(account, endpoint_id, discard=discard)}
 
     @routes.post("/endpoints/{endpoint_id}/test", response_model=AttemptState, responses=documented(404), tags=tags)
     async def test_endpoint(account: Caller, endpoint_id: Name) -> Any:

@@ -13,11 +13,13 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.given_times import parse_given_time
 from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import Language, Subscription
+from sardonyx.service.accounts.changes import Definition
 from sardonyx.service.delivery.timed import outage_fields
 from sardonyx.service.joins import OpenDeadlines
 from sardonyx.store import Delivery
 from sardonyx.store.details import OutageCause
 from sardonyx.store.records import StoredSubscription
+from sardonyx.store.status import Status
 
 
 def _time(given: object) -> datetime:
@@ -110,10 +112,17 @@ class SubscriptionFields(Draft, Wishes):
     )
     paused: bool | None = Field(default=None, description="Whether it is paused. If it is left out, it stays.")
 
-    def status(self) -> dict[str, Any]:
-        """The arguments `display_name` and `paused` of `Account.register`."""
+    def definition(self, subscription_id: str, stored: StoredSubscription | None) -> Definition:
+        """What to register in place of the `stored` subscription."""
+        fields = self if stored is None else self.model_copy(update=self._kept(stored))
         is_named = "display_name" in self.model_fields_set
-        return {"display_name": (self.display_name or "").strip() if is_named else None, "paused": self.paused}
+        status = Status((self.display_name or "").strip() if is_named else None, self.paused)
+        return Definition(fields.subscription(subscription_id), fields.wishes(), fields.delay, status)
+
+    def _kept(self, stored: StoredSubscription) -> dict[str, Any]:
+        """The stored fields that stay because they are left out."""
+        fields = {"stream": stored.subscription.stream, "endpoint": stored.endpoint}
+        return {name: value for name, value in fields.items() if name not in self.model_fields_set}
 
 
 def _without_defaults(schema: dict[str, Any]) -> None:
@@ -129,10 +138,9 @@ class SubscriptionChanges(SubscriptionFields):
 
     query: str = Field(default="", description="The text of the query.")
 
-    def applied_to(self, stored: StoredSubscription) -> SubscriptionFields:
-        """All fields after the change."""
-        kept = SubscriptionState.of(stored).model_dump(include={*Draft.model_fields, *Wishes.model_fields})
-        return SubscriptionFields(**kept | self.model_dump(exclude_unset=True))
+    def _kept(self, stored: StoredSubscription) -> dict[str, Any]:
+        omitted = {*Draft.model_fields, *Wishes.model_fields} - self.model_fields_set
+        return SubscriptionState.of(stored).model_dump(include=omitted)
 
 
 class SubscriptionState(SubscriptionFields):
@@ -391,6 +399,9 @@ class _Destination(Model):
 class EndpointFields(_Destination):
     """An endpoint: a webhook, or a recipient on a channel."""
 
+    digest_at: list[str] | None = Field(  # type: ignore[assignment]
+        default=None, description=_Destination.model_fields["digest_at"].description
+    )
     headers: dict[str, str] | None = Field(
         default=None, description="Custom headers of a webhook; values are never shown again. Null keeps them."
     )
@@ -463,7 +474,7 @@ class ChannelState(Model):
 class RemovedState(Model):
     """What became of an endpoint that was removed."""
 
-    undelivered: Number = Field(description="Notifications that were still pending; counted up to 10,000.")
+    undelivered: Number = Field(description="Notifications that were discarded; counted up to 10,000.")
 
 
 class Place(Model):

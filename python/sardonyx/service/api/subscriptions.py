@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
+from functools import partial
 from typing import Annotated, Any
-from weakref import WeakValueDictionary
 
 from fastapi import APIRouter, Path, Query, Request, Response
 
 from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import editing
+from sardonyx.service.accounts.changes import existing
 from sardonyx.service.api.description import operation_id
 from sardonyx.service.api.models import (
     DeadlinesState,
@@ -32,7 +32,6 @@ Name = Annotated[str, Path(min_length=1, max_length=1000, description="The id of
 def router() -> APIRouter:
     """The routes of subscriptions."""
     routes = APIRouter(prefix="/v1", tags=["subscriptions"], generate_unique_id_function=operation_id)
-    change_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     @routes.put(
         "/subscriptions/{subscription_id:text}",
@@ -48,31 +47,28 @@ def router() -> APIRouter:
         Documents that are published after the response are matched with it. An invalid query gets an error with line
         and column. `warnings` says if no stored document would have matched. It ends a suspension, but no pause.
         An edited join starts from the stored documents of its window, and so does a new join that looks back.
+
+        If `stream` or `endpoint` is left out, it keeps its value; null clears it. A new `endpoint` also gets the
+        notifications that have not reached the former one.
         """
-        subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
-        options = {"may_publish": may_publish, "replay": replay, **fields.status()}
-        made = account.register(subscription, fields.wishes(), fields.delay, **options)
+        change = partial(fields.definition, subscription_id)
+        made = account.edit(subscription_id, change, may_publish=request.state.key.allows("publish"), replay=replay)
         response.status_code = 201 if made.is_new else 200
         return made
 
     @routes.patch("/subscriptions/{subscription_id:text}", response_model=RegisteredState, responses=documented(404))
-    async def change_subscription(
+    def change_subscription(
         account: Caller, subscription_id: Name, changes: SubscriptionChanges, request: Request
     ) -> Any:
         """Change the given fields of a subscription, such as `display_name`, `query` or `endpoint`.
 
-        Unlike after a PUT, a new `endpoint` also gets the notifications that have not reached the former one.
+        A new `endpoint` also gets the notifications that have not reached the former one.
         """
-
-        def read_changes() -> tuple[Any, ...]:
-            fields = changes.applied_to(editing.require(account, subscription_id))
-            return fields.subscription(subscription_id), fields.wishes(), fields.delay, fields.status()
-
-        may_publish = request.state.key.allows("publish")
-        # Without the lock, this request could write back a field that another one has just changed.
-        async with change_locks.setdefault(account.scope.stored(subscription_id), asyncio.Lock()):
-            subscription, wishes, delay, status = await asyncio.to_thread(read_changes)
-            return await editing.edit(account, subscription, wishes, delay, may_publish=may_publish, **status)
+        return account.edit(
+            subscription_id,
+            lambda known: changes.definition(subscription_id, existing(known, subscription_id)),
+            may_publish=request.state.key.allows("publish"),
+        )
 
     @routes.post(
         "/subscriptions/{subscription_id:text}/pause", response_model=RegisteredState, responses=documented(404)

@@ -23,6 +23,7 @@ from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.schedules import time_zones
 from sardonyx.store.service.activity import batch_sizes
 from sardonyx.store.service.counters import histograms
+from sardonyx.store.service.delivery.endpoints import BacklogError
 
 __all__ = ["router"]
 
@@ -47,7 +48,7 @@ class _Fields:
     reader_links: Annotated[bool, Form()] = False
     with_document: Annotated[bool, Form()] = False
 
-    async def save(self, account: Account, endpoint_id: str) -> tuple[int, str] | None:
+    async def save(self, account: Account, endpoint_id: str, *, exists: bool) -> tuple[int, str] | None:
         """Create or change the endpoint; returns status and reason if that is refused."""
         # The form has the fields of both kinds; the choice of a channel says which count.
         try:
@@ -60,6 +61,7 @@ class _Fields:
             await endpoints.put(
                 account,
                 endpoint_id,
+                exists=exists,
                 owner=self.owner or None,
                 digest_at=self.digest_at.replace(",", " ").split(),
                 quiet_hours=self.quiet_hours.strip() or None,
@@ -162,12 +164,9 @@ def router(pages: Pages) -> APIRouter:
     @routes.post("/endpoints")
     async def put(account: Caller, request: Request, fields: Fields, endpoint_id: Text = "") -> Response:
         name = endpoint_id.strip()
-        if await asyncio.to_thread(account.endpoint, name) is not None:
-            status, error = 422, f"there is an endpoint {name!r} already; its page can change it"
-        elif refusal := await fields.save(account, name):
-            status, error = refusal
-        else:
+        if (refusal := await fields.save(account, name, exists=False)) is None:
             return RedirectResponse(place("endpoints", name), 303)
+        status, error = refusal
         return await asyncio.to_thread(listing, account, request, status=status, error=error, given=fields, name=name)
 
     @routes.get("/endpoints/{endpoint_id}")
@@ -180,7 +179,7 @@ def router(pages: Pages) -> APIRouter:
     async def change(account: Caller, request: Request, endpoint_id: str, fields: Fields) -> Response:
         if (before := await asyncio.to_thread(account.endpoint, endpoint_id)) is None:
             raise HTTPException(404, f"there is no endpoint {endpoint_id!r}")
-        if refusal := await fields.save(account, endpoint_id):
+        if refusal := await fields.save(account, endpoint_id, exists=True):
             return await asyncio.to_thread(one, account, request, endpoint_id, refusal=refusal, given=fields)
         await endpoints.resume_if_corrected(account, before)
         return RedirectResponse(place("endpoints", endpoint_id), 303)
@@ -216,8 +215,14 @@ def router(pages: Pages) -> APIRouter:
         return RedirectResponse(place("endpoints", endpoint_id), 303)
 
     @routes.post("/endpoints/{endpoint_id}/remove")
-    async def remove(account: Caller, endpoint_id: str) -> Response:
-        await endpoints.remove(account, endpoint_id)
+    async def remove(
+        account: Caller, request: Request, endpoint_id: str, discard: Annotated[bool, Form()] = False
+    ) -> Response:
+        try:
+            await endpoints.remove(account, endpoint_id, discard=discard)
+        except BacklogError:
+            refusal = 409, "notifications still wait for it. Let it receive them, or choose to discard them"
+            return await asyncio.to_thread(one, account, request, endpoint_id, refusal=refusal)
         return RedirectResponse("/endpoints", 303)
 
     return routes

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import partial
 from typing import Any, cast
 
 from fastapi import APIRouter, Depends, HTTPException, Request
@@ -35,6 +36,7 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
+from sardonyx.service.accounts.changes import Definition
 from sardonyx.service.accounts.editing import edit
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import conditions_of, marks, with_condition
@@ -257,26 +259,27 @@ class Trial:
     async def save(self, request: Request, fields: Fields) -> Response:
         """Register what was typed, and show the subscription."""
         try:
-            checked = await asyncio.to_thread(self._checked, fields)
+            name = fields.subscription_id.strip()
+            if not name:
+                raise InvalidFieldError("the subscription needs a name")
             may_publish = request.state.key.allows("publish")
             replay = True if fields.replay else None
-            saved = await edit(self._account, *checked, may_publish=may_publish, replay=replay, with_samples=True)
-            await update_second_alerts(self._account, checked[0].subscription_id, is_new=saved.is_new)
+            change = partial(self._checked, fields)
+            saved = await edit(self._account, name, change, may_publish=may_publish, replay=replay, with_samples=True)
+            await update_second_alerts(self._account, name, is_new=saved.is_new)
         except SardonyxError as error:
             return await asyncio.to_thread(self.page, request, fields, error)
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
 
-    def _checked(self, fields: Fields) -> tuple[Subscription, Delivery, timedelta | None]:
-        """What to register."""
+    def _checked(self, fields: Fields, stored: StoredSubscription | None) -> Definition:
+        """What to register in place of the `stored` subscription."""
         name = fields.subscription_id.strip()
-        if not name:
-            raise InvalidFieldError("the subscription needs a name")
-        if name != fields.changes and self._account.subscription(name) is not None:
+        if name != fields.changes and stored is not None:
             raise InvalidFieldError(
                 f"there is a subscription {name!r} already; change that one, or choose another name"
             )
         area = as_geojson(fields.area) if fields.area.strip() else None
-        known = self._changed(fields)
+        known = stored if name == fields.changes else self._changed(fields)
         wishes = replace(Delivery() if known is None else known.wishes, endpoint=fields.endpoint or None, area=area)
         if fields.once_per is not None:
             key = fields.once_per.strip() or None
@@ -284,7 +287,7 @@ class Trial:
             wishes = replace(wishes, once_per=key, once_per_seconds=None if window is None else window.total_seconds())
         kept = None if known is None else known.delay_seconds
         delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
-        return self._draft(fields), wishes, delay
+        return Definition(self._draft(fields), wishes, delay)
 
     def with_condition(self, fields: Fields) -> Fields:
         """The fields with the chosen condition in the query."""

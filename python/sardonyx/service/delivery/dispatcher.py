@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
@@ -67,10 +68,12 @@ class Dispatcher:
         """By endpoint, the lock that its worker holds while a message is on its way."""
         self._changing = asyncio.Lock()
         self._writer: asyncio.Task[None] | None = None
+        self._loop_thread: int | None = None
 
     async def start(self) -> None:
         """Start a worker for each endpoint."""
         self._is_running = True
+        self._loop_thread = threading.get_ident()
         self._writer = asyncio.create_task(self._journal.run())
         self._log.on_rewind = self._rewind
         await self._start_workers()
@@ -163,19 +166,38 @@ class Dispatcher:
             for sending in held:
                 sending.release()
 
-    async def change(self, endpoint_id: str, write: Callable[..., None] | None = None, **values: Any) -> None:
+    async def change(self, endpoint_id: str, write: Callable[..., object] | None = None, **values: Any) -> None:
         """Stop an endpoint's worker, call `write(store, endpoint_id, **values)`, and restart it from the store."""
         await self.change_many(
             [endpoint_id], lambda store, _: None if write is None else write(store, endpoint_id, **values)
         )
 
-    async def change_many(self, endpoint_ids: Sequence[str], write: Callable[[Store, Sequence[str]], None]) -> None:
+    async def change_many(self, endpoint_ids: Sequence[str], write: Callable[[Store, Sequence[str]], object]) -> None:
         """As `change`. `write` gets the ids in up to two parts, so that idle endpoints wait for no answer."""
         busy = self._busy(endpoint_ids)
         for names in filter(None, ([name for name in endpoint_ids if name not in busy], sorted(busy))):
             # In this order, so that a slow endpoint does not delay changes of the others.
             async with self._between_messages(names, _CHANGE_WAIT_SECONDS), self._changing:
                 await self._restart(names, partial(write, self._store, names))
+
+    def while_stopped[Result](self, endpoint_ids: Sequence[str], write: Callable[[], Result]) -> Result:
+        """Call `write` while the workers of all these endpoints are stopped. It blocks, and waits for the event loop.
+
+        So call it neither on the loop's thread nor in its default executor.
+        """
+        if not endpoint_ids or not self._is_running or self._writer is None:
+            return write()
+        if threading.get_ident() == self._loop_thread:
+            raise RuntimeError("the event loop cannot wait for its own workers; make this edit in another thread")
+        results: list[Result] = []
+
+        async def restart() -> None:
+            async with self._between_messages(endpoint_ids, _CHANGE_WAIT_SECONDS), self._changing:
+                await self._restart(endpoint_ids, lambda: results.append(write()))
+            self._log.look()
+
+        asyncio.run_coroutine_threadsafe(restart(), self._writer.get_loop()).result()
+        return results[0]
 
     async def _restart(self, endpoint_ids: Sequence[str], write: Callable[[], object]) -> None:
         """Stop some workers, save what they did, call `write` on a thread, and start them as the store has them."""

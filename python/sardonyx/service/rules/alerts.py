@@ -7,11 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from functools import partial
 from itertools import product
 from typing import Any
 
@@ -20,6 +18,7 @@ from sardonyx.errors import InvalidFieldError, SettingsError
 from sardonyx.model import FILTER_LANGUAGES, Language, Subscription
 from sardonyx.service.accounts import editing, endpoints
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.accounts.consent import TooManyConfirmationsError
 from sardonyx.service.accounts.names import name_of_words
 from sardonyx.service.delivery.passages import searches_in
@@ -32,7 +31,7 @@ from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
-from sardonyx.store.status import set_links
+from sardonyx.store.status import Status
 from sardonyx.wording import numbered
 
 __all__ = ["Alert", "Target", "alert_of", "has_articles", "remove_if_useless", "save_alert"]
@@ -121,16 +120,20 @@ async def save_alert(
     """
     known = await asyncio.to_thread(account.subscription, name) if replaces else None
     endpoint, settings = await asyncio.to_thread(_endpoint_for, account, target, known)
-    wishes = replace(_wishes(account, alert, endpoint, known), expect_every_seconds=target.expect_every_seconds)
+
+    def wishes_for(stored: StoredSubscription | None) -> Delivery:
+        return replace(_wishes(account, alert, endpoint, stored), expect_every_seconds=target.expect_every_seconds)
+
+    def change(stored: StoredSubscription | None) -> Definition:
+        wishes = wishes_for(existing(stored, name) if replaces else None)
+        if stored is not None and not replaces:
+            _name_for(account, alert, wishes, target.delay, name, "")  # raises if another edit has taken the name
+        status = Status(display_name, None if replaces else False, reader_links=target.has_reader_links)
+        return Definition(alert.subscription(account, name), wishes, target.delay, status)
+
     if not replaces:
-        name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name, words or alert.words)
-    status = {
-        "display_name": display_name,
-        "paused": None if replaces else False,
-        "replay": replay,
-        "with_samples": True,
-    }
-    write_links = partial(set_links, subscription_ids=[account.scope.stored(name)], has_links=target.has_reader_links)
+        words = words or alert.words
+        name = await asyncio.to_thread(_name_for, account, alert, wishes_for(None), target.delay, name, words)
     async with AsyncExitStack() as undo:
         state = None
         if endpoint is not None and settings is not None:
@@ -140,21 +143,14 @@ async def save_alert(
                 undo.push_async_callback(endpoints.remove, account, endpoint)
             else:
                 undo.push_async_callback(endpoints.put, account, endpoint, **_settings_of(former), ask=False)
-        subscription = alert.subscription(account, name)
-        await editing.edit(account, subscription, wishes, target.delay, before_commit=write_links, **status)
+        await editing.edit(account, name, change, replay=replay, with_samples=True)
         undo.pop_all()
-    await asyncio.to_thread(_write, account, write_links)  # an edit does not always call `before_commit`
     if known is not None and known.endpoint not in (None, endpoint):
         await remove_if_useless(account, known.endpoint or "")
     if state is not None and state.confirmation == "unsent":  # last, because a mail cannot be taken back
         with suppress(TooManyConfirmationsError):  # the alert's page says that the link was not sent
             await endpoints.ask_to_confirm(account, state.endpoint_id)
     return name
-
-
-def _write(account: Account, change: Callable[[Any], None]) -> None:
-    with account.store.writing() as connection:
-        change(connection)
 
 
 async def remove_if_useless(account: Account, endpoint_id: str) -> None:

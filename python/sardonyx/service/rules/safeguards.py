@@ -20,6 +20,7 @@ from typing import NamedTuple
 from sardonyx.errors import InvalidFieldError, SardonyxError
 from sardonyx.service.accounts import editing
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.rules import alerts
 from sardonyx.service.rules.queries import MOST_CONDITIONS, rule_in, rule_of
 from sardonyx.service.rules.rule import Condition, Rule
@@ -28,6 +29,7 @@ from sardonyx.service.summaries.rule_comments import NAMED, without_comment
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service.activity import resumed_at
 from sardonyx.store.service.delivery import readers
+from sardonyx.store.status import Status
 
 __all__ = [
     "SUFFIXES",
@@ -134,6 +136,12 @@ async def _follow(account: Account, first_id: str, suffix: str, *, is_wanted: bo
     first = await asyncio.to_thread(editing.require, account, first_id)
     rule = await asyncio.to_thread(rule_of, account, first)
     safeguard = None if rule is None or is_wanted is False else _safeguard_of(account, rule, suffix)
+
+    def with_new_recipient(stored: StoredSubscription | None) -> Definition:
+        stored = existing(stored, second_id)
+        wishes = replace(stored.wishes, endpoint=first.endpoint)
+        return Definition(stored.subscription, wishes, first.delay, Status(paused=False if is_new else None))
+
     if second is not None:
         # The waiting matches of a removed alert with the same id must not move to the new alert's recipient.
         is_left_over = is_new and second.number < first.number
@@ -141,9 +149,7 @@ async def _follow(account: Account, first_id: str, suffix: str, *, is_wanted: bo
             await asyncio.to_thread(account.unregister, second_id)
             second = None
         else:  # the recipient changes first, because the new rule may be refused
-            wishes = replace(second.wishes, endpoint=first.endpoint)
-            paused = False if is_new else None
-            await editing.edit(account, second.subscription, wishes, first.delay, may_publish=False, paused=paused)
+            await editing.edit(account, second_id, with_new_recipient, may_publish=False)
             if second.endpoint is not None and second.endpoint != first.endpoint:
                 await alerts.remove_if_useless(account, second.endpoint)
     if safeguard is None or (second is None and not is_wanted):

@@ -39,8 +39,7 @@ SELECT kind, schema_name, name FROM (
 ) WHERE database_name = current_database() AND lower(name) IN ({names})
 """
 _ADVICE = {
-    "postgresql": "give Sardonyx a schema of its own, outside the search path, with the `schema` option "
-    "(--schema sardonyx)",
+    "postgresql": "give Sardonyx a schema of its own, outside the search path, with the `schema` option (--schema)",
     "duckdb": "give Sardonyx a schema of its own with the `schema` option (schema='sardonyx'), or another file",
     "sqlite": "give Sardonyx a file of its own (the `schema` option needs PostgreSQL)",
 }

@@ -8,8 +8,10 @@ from enum import IntEnum
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["Lock", "Namespace", "check_schema_name", "identifier", "literal"]
+__all__ = ["DEFAULT_SCHEMA", "Lock", "Namespace", "check_schema_name", "identifier", "literal"]
 
+DEFAULT_SCHEMA = "sardonyx"
+"""Where a new store goes."""
 _MAX_SCHEMA_BYTES = 63 - len(".notification")
 """The channel is named after the schema, and PostgreSQL's identifiers have at most 63 bytes."""
 
@@ -35,7 +37,7 @@ class Namespace:
     schema: str = "main"
     """The schema's exact name."""
     is_explicit: bool = False
-    """Whether the `schema` option chose it."""
+    """False only for a store outside `DEFAULT_SCHEMA` that the search path has found, and for SQLite."""
     user_path: tuple[str, ...] = ()
     """The user's own PostgreSQL search path."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from sardonyx.store.charsets import charset_of
 from sardonyx.store.db.catalog import Catalog, executor
 from sardonyx.store.db.components import STORE, VERSION_TABLE
 from sardonyx.store.db.failures import code_of
-from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, identifier, literal
+from sardonyx.store.db.namespace import DEFAULT_SCHEMA, Lock, Namespace, check_schema_name, identifier, literal
 from sardonyx.store.db.upgrade_copy import keeping_copy
 from sardonyx.store.migrations.shared_version import SHARED_TABLE, revisions_in, shared_revision, take_over_version
 from sardonyx.system.logs import LIFECYCLE
@@ -95,23 +95,35 @@ def schemas_with_stores(catalog: Catalog) -> list[str]:
 
 
 def locate(engine: sa.Engine, schema: str | None) -> Namespace:
-    """Where the store is, or will be: in `schema`, else where the search path finds one, else in the default schema."""
+    """Where the store is, or will be: in `schema`, else where there is one, else in `DEFAULT_SCHEMA`.
+
+    Raises `SettingsError` if there are two stores that may be meant.
+    """
     if engine.dialect.name == "sqlite":
         if schema is not None:
             raise SettingsError(f"schema is {schema!r}, but SQLite has no schemas; give the store a file of its own")
         return Namespace()
     with engine.connect() as connection:
         ((path, role),) = executor(connection)("SELECT current_schemas(false)::text[], current_user")
-        if schema is not None:
-            check_schema_name(schema)
-            if schema == role:
-                # "$user" puts it first as soon as it exists. No application relies on the path of a role of ours.
-                path = [] if role == "sardonyx" else dict.fromkeys([schema, *path])
-            return Namespace(schema, is_explicit=True, user_path=tuple(path))
-        if not path:
-            raise SettingsError("no schema of the search path exists; name one with the `schema` option")
-        candidates = [Namespace(name, user_path=tuple(path)) for name in path]
-        return next((each for each in candidates if has_store(Catalog.of(connection, each))), candidates[0])
+        if schema is None:
+            schema = _found_schema(schemas_with_stores(Catalog.of(connection, Namespace())), path)
+            if schema != DEFAULT_SCHEMA and schema in path:
+                return Namespace(schema, user_path=tuple(path))
+    check_schema_name(schema)
+    if schema == role:
+        # "$user" puts it first as soon as it exists. No application relies on the path of a role of ours.
+        path = [] if role == "sardonyx" else dict.fromkeys([schema, *path])
+    return Namespace(schema, is_explicit=True, user_path=tuple(path))
+
+
+def _found_schema(stores: Sequence[str], path: Sequence[str]) -> str:
+    """The first store of the search path, else the one in a default schema. Any other may be another program's."""
+    if on_path := [name for name in path if name in stores]:
+        return on_path[0]
+    usual = [name for name in (DEFAULT_SCHEMA, "public") if name in stores]
+    if len(usual) > 1:
+        raise SettingsError(f"the schemas {' and '.join(usual)} both hold a store; choose one with the `schema` option")
+    return usual[0] if usual else DEFAULT_SCHEMA
 
 
 def migrate(connection: sa.Connection, namespace: Namespace) -> None:
@@ -135,7 +147,7 @@ def migrate(connection: sa.Connection, namespace: Namespace) -> None:
         # IF NOT EXISTS would need the privilege to create schemas even if it exists.
         exists = f"SELECT 1 FROM pg_namespace WHERE nspname = {literal(namespace.schema)}"
         if is_postgresql and not catalog.execute(exists):
-            catalog.execute(f"CREATE SCHEMA {identifier(namespace.schema)}")
+            _create_schema(catalog)
         _upgrade(connection, namespace.schema if is_postgresql else None, None)
         return
     check_not_newer(catalog)
@@ -149,6 +161,16 @@ def migrate(connection: sa.Connection, namespace: Namespace) -> None:
     else:
         with keeping_copy(catalog, revision, is_own_file(catalog)):
             _upgrade_existing(connection, catalog, None, revision)
+
+
+def _create_schema(catalog: Catalog) -> None:
+    schema = catalog.namespace.schema
+    if not catalog.execute("SELECT 1 WHERE has_database_privilege(current_database(), 'CREATE')"):
+        raise SettingsError(
+            f"this role may not create the schema {schema} for a new store; grant it CREATE on the database, "
+            "create that schema for it, or name an existing one with the `schema` option"
+        )
+    catalog.execute(f"CREATE SCHEMA {identifier(schema)}")
 
 
 def is_current(catalog: Catalog) -> bool:

@@ -234,7 +234,11 @@ class Queries:
     def subscription(self, subscription_id: str) -> StoredSubscription | None:
         """The subscription of this id, if there is one."""
         with self.store.reading() as connection:
-            row = connection.execute(_ONE_SUBSCRIPTION, {"name": self.scope.stored(subscription_id)}).one_or_none()
+            return self.subscription_in(connection, subscription_id)
+
+    def subscription_in(self, connection: sa.Connection, subscription_id: str) -> StoredSubscription | None:
+        """The same, as an open transaction sees it."""
+        row = connection.execute(_ONE_SUBSCRIPTION, {"name": self.scope.stored(subscription_id)}).one_or_none()
         return None if row is None else self._as_subscription(row)
 
     def display_names(self, subscription_ids: Sequence[str]) -> dict[str, str]:

@@ -13,8 +13,10 @@ from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
 from sardonyx.store.contents import select_among
 from sardonyx.store.notifications import flush
+from sardonyx.store.reading.queries import MANY
 from sardonyx.store.refusals import careful_mode
 from sardonyx.store.service.delivery.readers import READER
+from sardonyx.store.subscriptions import lock_subscriptions
 
 _endpoint, _subscription, _document = tables.endpoint.c, tables.subscription.c, tables.document.c
 
@@ -37,6 +39,12 @@ _UNSUBSCRIBED = sa.select(_endpoint.endpoint_id).where(
 _END = sa.select(sa.func.coalesce(sa.func.max(_log.number), 0))
 _INSERT = sa.insert(tables.endpoint)
 _UPDATE = sa.update(tables.endpoint).where(_endpoint.endpoint_id == sa.bindparam("name"))
+
+
+class BacklogError(SettingsError):
+    """Notifications still wait for an endpoint that is to be removed."""
+
+    kinds = ("endpoint_has_backlog",)
 
 
 @dataclass(slots=True)
@@ -131,15 +139,44 @@ def rewind(store: Store, number: int) -> None:
         )
 
 
-def delete(store: Store, endpoint_id: str) -> None:
-    """Remove an endpoint. Raises `SettingsError` if a subscription uses it."""
+def has_unmatched(store: Store, endpoint_id: str) -> bool:
+    """Whether documents may wait for the delay of a subscription that was delivered to an endpoint."""
+    with store.reading() as connection:
+        return bool(
+            connection.scalar(sa.select(sa.exists().where(tables.former_subscription.c.endpoint == endpoint_id)))
+        )
+
+
+def delete(store: Store, endpoint_id: str, *, discard: bool) -> int:
+    """Remove an endpoint; returns how many notifications waited for it, counted up to 10,000.
+
+    Raises `SettingsError` if a subscription uses it, and without `discard`, `BacklogError` if any notification waits.
+    """
     with store.writing() as connection:
-        # Registration locks this row too, so it cannot add a subscription meanwhile.
-        connection.execute(sa.select(tables.store.c.version).with_for_update())
+        lock_subscriptions(connection)  # so that no subscription is added meanwhile
         user = connection.scalar(sa.select(_subscription.subscription_id).filter_by(endpoint=endpoint_id).limit(1))
         if user is not None:
             raise SettingsError(f"the subscription {user!r} is delivered to {endpoint_id!r}; change it first")
+        if (waiting := _backlog(connection, endpoint_id)) and not discard:
+            raise BacklogError(
+                f"notifications still wait for the endpoint ({waiting:,}{' or more' if waiting == MANY else ''}); "
+                "let it receive them, or discard them with `discard=true`"
+            )
+        for table in (tables.former_subscription, tables.held_notification):  # a later endpoint may get its name
+            connection.execute(sa.update(table).filter_by(endpoint=endpoint_id).values(endpoint=None))
         connection.execute(sa.delete(tables.endpoint).filter_by(endpoint_id=endpoint_id))
+    return waiting
+
+
+def _backlog(connection: sa.Connection, endpoint_id: str) -> int:
+    """The notifications in the log, and those that wait for a delay. A reader who has unsubscribed is owed none."""
+    is_owed = (_endpoint.endpoint_id == endpoint_id) & _endpoint.confirmation.is_distinct_from("unsubscribed")
+    if (cursor := connection.scalar(sa.select(_endpoint.cursor).where(is_owed))) is None:
+        return 0
+    logged = sa.select(_log.endpoint).where(_log.endpoint == endpoint_id, _log.number > cursor)
+    held = sa.select(tables.held_notification.c.endpoint).filter_by(endpoint=endpoint_id)
+    waiting = sa.union_all(logged, held).limit(MANY).subquery()
+    return connection.execute(sa.select(sa.func.count()).select_from(waiting)).scalar_one()
 
 
 def save(store: Store, outcomes: Outcomes) -> None:
