@@ -257,7 +257,7 @@ class Store(Database):
             unseen.difference_update(map(key, new))
             found = _Prematched(new, publisher, self.notification_ids, with_lookups)
             found.matches.notifications, unapplied = withheld(found.matches.notifications, self._restricted)
-            found.matches.letters += unapplied
+            found.matches.letters = [*found.matches.letters, *unapplied]
             self._losses.unstored(unapplied)
             matched.append((run, found))
         notifications: list[Notification] = []
@@ -287,7 +287,7 @@ class Store(Database):
         if matches.notifications or matches.letters:
             with self.reading() as connection:
                 matches.notifications, unapplied = withheld(matches.notifications, read_restricted(connection))
-            matches.letters += unapplied
+            matches.letters = [*matches.letters, *unapplied]
             if with_lookups := self._lookup_matcher(broker.settings, version):
                 with_lookups.add_to(matches, [], broker.notification_ids)
             with self.writing(publishes=True) as connection:

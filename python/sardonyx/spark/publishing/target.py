@@ -88,7 +88,7 @@ class SourceWriter(NamedTuple):
         """Publish messages in their order. Those that are stored already count as duplicates."""
         if not messages:
             return Counts()
-        (source, stream), (record, skips, _, ignores) = self.run.key, self.options
+        (source, stream), (record, skips, _, ignores, _) = self.run.key, self.options
         written = self.writer.publish(
             messages, stream, source=source, record=record, skip_repeated_records=skips, ignore_formatting=ignores,
             on_stored=self._note,
