@@ -157,6 +157,7 @@ def test_a_role_needs_only_the_rights_to_insert(postgresql_store: Store) -> None
     with store.writing() as connection:
         run = connection.exec_driver_sql
         run("CREATE ROLE shop")
+        run("GRANT USAGE ON SCHEMA sardonyx TO shop")
         run("GRANT INSERT ON document TO shop")
         run("GRANT USAGE ON SEQUENCE document_number_seq TO shop")
         run("SET LOCAL ROLE shop")

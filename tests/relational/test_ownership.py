@@ -59,21 +59,23 @@ def serve(tmp_path: Path) -> Callable[[Database], None]:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("every", [11, pytest.param(1, marks=pytest.mark.soak)])
 def test_each_name_in_postgresql(server: str, database: str, serve: Callable[[Database], None], every: int) -> None:
-    """Each alone is refused; with all of them at once, the `schema` option works."""
+    """Each alone is refused in the store's schema; all of them at once in `public` are no obstacle."""
     model, kinds, theirs = empty_database(server), itertools.cycle(KINDS.items()), []
     sql(model, "CREATE EXTENSION pg_trgm")
+    sql(database, "CREATE SCHEMA sardonyx", "CREATE TABLE sardonyx.invoice (total integer)")
+    in_schema = f"{database}&options=-csearch_path%3Dsardonyx"
     for work in (lambda url: command("install", url), serve):
         for own_kind, name in created(model, work):
-            if own_kind != "trigger":
+            if own_kind not in ("trigger", "schema"):
                 kind, rest = ("FUNCTION", FUNCTION) if own_kind == "function" else next(kinds)
                 if len(theirs) % every == 0:
-                    assert_refused(database, work, kind, name, rest)
+                    assert_refused(in_schema, work, kind, name, rest)
                 theirs.append(
                     f"CREATE FUNCTION {name} {rest}" if kind == "FUNCTION" else f"CREATE TABLE {name} AS SELECT 7"
                 )
     assert len(theirs) > 90
     sql(database, *theirs)
-    with unchanged(database), Store(database, schema="sardonyx") as store:
+    with unchanged(database), Store(database) as store:
         install(store)
         exercise(store)
         insert(store, [Document("1", "<a/>")])
@@ -174,7 +176,7 @@ def test_temporary_tables_of_the_user(store: Store) -> None:
 @pytest.mark.parametrize(
     "theirs",
     [
-        "CREATE TABLE verification AS SELECT 7 AS number",
+        "CREATE TABLE sardonyx.verification AS SELECT 7 AS number",
         "ALTER TABLE notification ADD COLUMN transaction text",
         (
             "CREATE TRIGGER publish_document BEFORE UPDATE ON document "
@@ -192,10 +194,9 @@ def test_what_only_install_needs(postgresql_store: Store, database: str, theirs:
 
 def test_search_path(database: str) -> None:
     """Our tables hide none further down the path, and one further up is not taken for ours."""
-    for schema in (None, "public"):
-        with unchanged(database, may_add=False), pytest.raises(SettingsError, match=r"archive\.document"):
-            Store(f"{database}&options=-csearch_path%3Dpublic,archive", schema=schema)
-    Store(database).close()
+    with unchanged(database, may_add=False), pytest.raises(SettingsError, match=r"archive\.document"):
+        Store(f"{database}&options=-csearch_path%3Dpublic,archive", schema="public")
+    Store(database, schema="public").close()
     with Store(f"{database}&options=-csearch_path%3Darchive,public") as store:
         exercise(store)
         install(store)

@@ -67,7 +67,7 @@ def old(request: pytest.FixtureRequest, tmp_path: Path) -> Database:
 NEW_COLUMNS = {
     "api_key": 2,
     "dead_letter": 4,
-    "document": 2,
+    "document": 3,
     "endpoint": 12,
     "former_subscription": 4,
     "notification": 2,
@@ -75,9 +75,9 @@ NEW_COLUMNS = {
     "store": 2,
     "subscription": 8,
 }
-NEW_DEFAULTS = {"endpoint": [False], "store": [ANY]}
-"""The values of the new columns that follow the empty columns: a released endpoint gets no reader links, and the
-store notes its last notification."""
+NEW_DEFAULTS = {"endpoint": [False, False], "store": [ANY]}
+"""The values of the new columns that follow the empty columns: a released endpoint gets neither reader links nor
+documents, and the store notes its last notification."""
 
 
 @contextmanager

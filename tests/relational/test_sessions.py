@@ -17,6 +17,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store
+from sardonyx.store.db.namespace import Lock
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from tests.relational.waiting import SOON, make, told
 from tests.support.databases import ADVISORY_WAITS, empty_database, sql, store_in_encoding, unchanged
@@ -110,7 +111,7 @@ def test_a_lock_that_does_not_come(postgresql_store: Store) -> None:
     install(store)
     with store.writing() as other, pytest.raises(OperationalError, match="lock timeout"), store.writing() as connection:
         # As `update` does while it changes the tables.
-        other.exec_driver_sql("SELECT pg_advisory_xact_lock(7305806224)")
+        other.exec_driver_sql(f"SELECT pg_advisory_xact_lock({store.namespace.lock(Lock.PATHS)})")
         connection.exec_driver_sql("SET LOCAL lock_timeout = '10ms'")
         connection.exec_driver_sql(INSERT, ("1", b"<a/>"))
     insert(store, [Document("1", "<a/>")])
@@ -143,6 +144,7 @@ def test_old_documents(postgresql_store: Store) -> None:
         connection.exec_driver_sql("SET TRANSACTION READ ONLY")
         assert len(connection.exec_driver_sql(ask).all()) == 3
     run(store, "CREATE ROLE reader")
+    run(store, "GRANT USAGE ON SCHEMA sardonyx TO reader")
     run(store, "GRANT SELECT ON document TO reader")
     with store.writing() as connection, pytest.raises(ProgrammingError, match="permission denied"):
         connection.exec_driver_sql("SET LOCAL ROLE reader")

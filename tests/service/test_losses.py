@@ -50,7 +50,7 @@ def test_notifications_of_derived_streams_follow_their_origin(opened, has_archiv
                 assert len(service.notifications(subscription_id="polled")) == polled
                 assert [each.stream for each in service.notifications(subscription_id="reader")] == ["paid"] * 6
             service.unregister("reader")
-            await endpoints.remove(service, "e")
+            await endpoints.remove(service, "e", discard=True)
             await service.tidy()
             assert service.documents(stream="shop") == []
             # The stream of a removed subscription is unknown, so its notifications stay as long as any stream's.

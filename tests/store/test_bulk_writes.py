@@ -94,6 +94,7 @@ def test_policies_and_rules_of_the_user_still_apply(database: str) -> None:
     sql(
         database,
         f"CREATE ROLE {role} LOGIN",
+        f"GRANT USAGE ON SCHEMA sardonyx TO {role}",
         f"GRANT ALL ON {', '.join(STORE.tables)}, notification_number_seq TO {role}",
         "ALTER TABLE notification ENABLE ROW LEVEL SECURITY",
         "CREATE POLICY everything ON notification USING (true)",

@@ -143,6 +143,7 @@ def test_a_role_that_only_reads_and_inserts_publishes(start: Start, database: st
     way.publish(Document("2", "<alert/>"))
     names = ", ".join(["sardonyx_version", *tables.metadata.tables])
     sql(database, "CREATE ROLE appender LOGIN", f"GRANT SELECT, INSERT ON {names} TO appender")
+    sql(database, "GRANT USAGE ON SCHEMA sardonyx TO appender")
     sql(database, "GRANT USAGE ON document_number_seq, notification_number_seq TO appender")
     with Store(database.replace("postgres@", "appender@")) as store:
         store.publish([Document("3", "<a/>")], store.broker())

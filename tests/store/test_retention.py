@@ -35,6 +35,7 @@ def store(request, tmp_path, monkeypatch):
         url, role = request.getfixturevalue("store_database"), f"test_{uuid.uuid4().hex}"
         own_tables = ", ".join([*tables.metadata.tables, "sardonyx_version"])
         sql(url, f"CREATE ROLE {role} LOGIN CONNECTION LIMIT 21", f"GRANT ALL ON {own_tables} TO {role}")
+        sql(url, f"GRANT USAGE ON SCHEMA sardonyx TO {role}")
         url = url.replace("postgres@", f"{role}@")
     with Store(url) as opened:
         yield opened

@@ -108,7 +108,7 @@ def test_writers_follow_a_switchover_and_readers_may_use_the_replica(postgresql_
                 assert [found.document_id for _, found in reader.notifications()] == ["before", "after"]
                 with pytest.raises(sa.exc.DBAPIError, match="read-only"):
                     check_writable(reader)
-        for url in (replica, f"{pair.url}?schema=public"):
+        for url in (replica, f"{pair.url}?schema=sardonyx"):
             with StoreReader(url).opened() as reader, reader:
                 assert reader.version == store.version
         with psycopg.connect(replica) as plain, pytest.raises(psycopg.NotSupportedError) as serializable:

@@ -17,6 +17,7 @@ from sardonyx import Broker, BrokerSettings, Document, Limits, read_documents
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, population
 from sardonyx.store import SavedIndex, Store
+from sardonyx.store.db.namespace import Lock
 
 
 def test_registering_reports_as_a_broker_does(store: Store, tmp_path: Path) -> None:
@@ -238,7 +239,7 @@ def test_documents_do_not_wait_for_other_processes(store: Store) -> None:
     store.register_many([("after", "/a")])
     with store.writing() as other:
         if other.dialect.name == "postgresql":
-            other.exec_driver_sql("SELECT pg_advisory_xact_lock(7305806225)")
+            other.exec_driver_sql(f"SELECT pg_advisory_xact_lock({store.namespace.lock(Lock.MATCHING_TABLES)})")
         assert matcher.match_batch(["<a/>"]).ids() == [["before"]]
     assert matcher.match_batch(["<a/>"]).ids() == [["after", "before"]]
     matcher.close()
@@ -265,7 +266,7 @@ def somebody_writing(store: Store, seconds: float) -> Iterator[None]:
     def write() -> None:
         with store.writing() as other:
             if other.dialect.name == "postgresql":
-                other.exec_driver_sql("SELECT pg_advisory_xact_lock(7305806225)")
+                other.exec_driver_sql(f"SELECT pg_advisory_xact_lock({store.namespace.lock(Lock.MATCHING_TABLES)})")
             started.set()
             time.sleep(seconds)
 

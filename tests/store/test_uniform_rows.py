@@ -91,7 +91,9 @@ def test_a_reader_cannot_migrate_and_keeps_its_privileges_when_the_owner_does(st
     role = f"test_{uuid.uuid4().hex}"
     url = store_database.replace("postgres@", f"{role}@")
     grant = f"GRANT {{}} ON sardonyx_version, {', '.join(tables.metadata.tables)} TO {role}"
-    sql(store_database, f"CREATE ROLE {role} LOGIN", grant.format("SELECT"))
+    sql(
+        store_database, f"CREATE ROLE {role} LOGIN", f"GRANT USAGE ON SCHEMA sardonyx TO {role}", grant.format("SELECT")
+    )
     sql(store_database, *BACK_TO_0031)
     with pytest.raises(SettingsError, match="this role lacks a privilege"):
         Store(url)
@@ -106,6 +108,7 @@ def test_a_role_that_sees_only_some_rows_is_refused(store_database, is_owner):
     sql(
         store_database,
         f"CREATE ROLE {role} LOGIN",
+        f"GRANT USAGE ON SCHEMA sardonyx TO {role}",
         f"GRANT ALL ON sardonyx_version, {', '.join(tables.metadata.tables)} TO {role}",
         "INSERT INTO api_key (name, hash, scopes, expires_at) VALUES ('a browser', 'session', 'admin', now())",
         "ALTER TABLE api_key ENABLE ROW LEVEL SECURITY",

@@ -253,7 +253,7 @@ def test_an_undelivered_alarm_keeps_its_request(rig):
     wait(rig, 40)
     assert (stored(rig), rig.absent(), rig.absent("polled")) == (["o1"], ["o1"], [])
     rig.account.unregister("watch")
-    rig.run(endpoints.remove(rig.account, "desk"))
+    rig.run(endpoints.remove(rig.account, "desk", discard=True))
     wait(rig, 0)
     assert (stored(rig), rig.absent()) == ([], [])
 

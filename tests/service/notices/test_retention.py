@@ -67,7 +67,7 @@ def test_the_endpoints_that_hold_expired_documents_are_named(rig, service):
     for name in ("one", "two"):
         assert [document.document_id for document in service.documents(stream="old")] == ["owed"]
         service.unregister(name)
-        rig.run(endpoints.remove(service, name))
+        rig.run(endpoints.remove(service, name, discard=True))
         rig.run(service.tidy())
         assert rig.wait(minutes=10) == ["retention-held-ended"]
     assert service.documents(stream="old") == []

@@ -131,7 +131,7 @@ class Tour:
         for each in account.subscriptions():
             user.ask("DELETE", f"/v1/subscriptions/{quote(each.subscription.subscription_id, safe='')}")
         for each in account.endpoints():
-            user.ask("DELETE", f"/v1/endpoints/{each.endpoint_id}")
+            user.ask("DELETE", f"/v1/endpoints/{each.endpoint_id}?discard=true")
 
 
 def around(found, text):
@@ -194,7 +194,7 @@ def test_no_mark_appears_where_it_was_not_granted(site, is_exhaustive, refusing_
     for account, granted in RECEIVERS.items():
         bodies = "".join(body for receiver, body in web.received if receiver == account)
         assert not (leaked := marks_in(bodies) - granted), (account, around(leaked, bodies))
-        assert bodies
+        assert bodies, account
     assert not (leaked := marks_in(caplog.text) - OF_OPERATOR - OF_VICTIM), around(leaked, caplog.text)
 
 
