@@ -20,6 +20,7 @@ from sardonyx.service import ServiceSettings
 from sardonyx.service.operations.backup import backup
 from sardonyx.store import Store
 from sardonyx.store.db.namespace import Lock
+from sardonyx.store.following import StoreReader
 from tests.relational.commands import command, exercise
 from tests.support.databases import snapshot, sql, unchanged, use_default_search_path
 from tests.support.servers.pgbouncer import POOL_SIZE, in_all_sessions, pooled
@@ -83,8 +84,11 @@ def test_an_existing_store_is_found_under_any_search_path(database: str, schema:
     with Store(database, schema=schema) as store:
         expected = (store.identity, store.namespace.channel)
     for path in ("%22$user%22,public", "archive", "archive,sardonyx", "nowhere"):
-        with Store(f"{database}&options=-csearch_path%3D{path}") as store:
+        url = f"{database}&options=-csearch_path%3D{path}"
+        with Store(url) as store, StoreReader(url).opened() as followed:  # Spark reads in the second way
             assert (store.identity, store.namespace.channel) == expected, path
+            assert followed.identity == store.identity
+            followed.close()
     use_default_search_path(database)
     Store(database, schema="public" if schema == "sardonyx" else "sardonyx").close()
     with Store(database) as store:

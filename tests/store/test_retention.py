@@ -306,7 +306,7 @@ def test_triggers_and_rules_of_the_user_run(store, store_database, hook):
         store_database,
         "CREATE TABLE audited (number bigint)",
         "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER "
-        "AS 'BEGIN INSERT INTO audited VALUES (OLD.number); RETURN NULL; END'",
+        "AS 'BEGIN INSERT INTO public.audited VALUES (OLD.number); RETURN NULL; END'",
         f"CREATE {hook}",
     )
     delete(store)

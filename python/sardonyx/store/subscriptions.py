@@ -557,7 +557,7 @@ class Registration:
 
 
 def _is_import(table: pa.Table) -> bool:
-    return table[OMITTED.name].null_count < table.num_rows
+    return bool(table[OMITTED.name].null_count < table.num_rows)
 
 
 def _with_column(table: pa.Table, name: str, column: Any) -> pa.Table:

@@ -14,15 +14,15 @@ from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.service import ServiceSettings
 from sardonyx.service.operations.server import run
 from sardonyx.store import Store
-from sardonyx.store.db.namespace import Lock
+from sardonyx.store.db.namespace import Lock, Namespace
 from tests.service.standby.node import nodes
 from tests.support.databases import sql, unchanged
 
 
 def holding(database):
-    """The lock, as the service of an earlier release holds it."""
+    """The lock, as another service holds it."""
     connection = psycopg.connect(database, autocommit=True, application_name="earlier")
-    connection.execute(f"SELECT pg_advisory_lock({Lock.DELIVERY})")
+    connection.execute(f"SELECT pg_advisory_lock({Namespace('sardonyx').lock(Lock.DELIVERY)})")
     return connection
 
 
