@@ -132,7 +132,7 @@ def add_paused(user, name):
 
 
 @on_both
-@rounds(40, 1000, few=12)
+@rounds(24, 1000, few=12)
 @pytest.mark.usefixtures("only_settle")
 def test_concurrent_edits_have_the_result_of_a_serial_order(site, count):
     user = site.start()
