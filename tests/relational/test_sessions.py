@@ -17,6 +17,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store
+from sardonyx.store.db.namespace import Lock
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from tests.relational.waiting import SOON, make, told
 from tests.support.databases import ADVISORY_WAITS, empty_database, sql, store_in_encoding, unchanged
@@ -110,7 +111,7 @@ def test_a_lock_that_does_not_come(postgresql_store: Store) -> None:
     install(store)
     with store.writing() as other, pytest.raises(OperationalError, match="lock timeout"), store.writing() as connection:
         # As `update` does while it changes the tables.
-        other.exec_driver_sql("SELECT pg_advisory_xact_lock(7305806224)")
+        other.exec_driver_sql(f"SELECT pg_advisory_xact_lock({store.namespace.lock(Lock.PATHS)})")
         connection.exec_driver_sql("SET LOCAL lock_timeout = '10ms'")
         connection.exec_driver_sql(INSERT, ("1", b"<a/>"))
     insert(store, [Document("1", "<a/>")])
@@ -143,6 +144,7 @@ def test_old_documents(postgresql_store: Store) -> None:
         connection.exec_driver_sql("SET TRANSACTION READ ONLY")
         assert len(connection.exec_driver_sql(ask).all()) == 3
     run(store, "CREATE ROLE reader")
+    run(store, "GRANT USAGE ON SCHEMA sardonyx TO reader")
     run(store, "GRANT SELECT ON document TO reader")
     with store.writing() as connection, pytest.raises(ProgrammingError, match="permission denied"):
         connection.exec_driver_sql("SET LOCAL ROLE reader")
@@ -159,7 +161,7 @@ def test_settings_of_sessions(postgresql_store: Store) -> None:
     with store.writing() as connection:
         for setting in ("standard_conforming_strings = off", "bytea_output = escape", "search_path = ''"):
             connection.exec_driver_sql(f"SET LOCAL {setting}")
-        statement = INSERT.replace("document ", "public.document ", 1)
+        statement = INSERT.replace("document ", "sardonyx.document ", 1)
         connection.exec_driver_sql(statement, ("1", payload))
         connection.exec_driver_sql(statement, ("2", b"<?xml version='1.0' encoding='cp1252'?><a x='5'>\xe9</a>"))
     assert notified(store) == {name: ["checked", "number", "range"] for name in "12"}
@@ -206,7 +208,7 @@ def test_functions_under_any_search_path(postgresql_store: Store, database: str)
     postgresql_store.register_many([("late", "/a[not(b)]")], delay=SOON)
     install(postgresql_store)
     insert(postgresql_store, [Document("1", "<a/>")])
-    assert sql(database, "SET search_path = archive", "SELECT public.match_waiting()") == [(1,)]
+    assert sql(database, "SET search_path = archive", "SELECT sardonyx.match_waiting()") == [(1,)]
     assert sql(database, "CREATE MATERIALIZED VIEW m AS SELECT notifications_of(1)", "TABLE m") == [("late",)]
 
 

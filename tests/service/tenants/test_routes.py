@@ -141,7 +141,7 @@ class Tour:
         for each in account.subscriptions():
             user.ask("DELETE", f"/v1/subscriptions/{quote(each.subscription.subscription_id, safe='')}")
         for each in account.endpoints():
-            user.ask("DELETE", f"/v1/endpoints/{each.endpoint_id}")
+            user.ask("DELETE", f"/v1/endpoints/{each.endpoint_id}?discard=true")
 
 
 def around(found, text):
