@@ -6,6 +6,7 @@ import signal
 import subprocess
 import threading
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from random import Random
 
 import pytest
@@ -136,7 +137,11 @@ def test_a_signal_that_does_not_interrupt_the_read_still_ends_the_wait(silent_pi
         next(silent_pipe)
 
 
-def test_a_lost_keyboard_interrupt_still_ends_the_wait(silent_pipe):
+def test_a_lost_keyboard_interrupt_still_ends_the_wait(silent_pipe, request):
+    # A Spark session in this process has installed another handler.
+    request.addfinalizer(
+        partial(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+    )
     with pipes.calling_in_silence(lambda: None):
         with pytest.raises(KeyboardInterrupt):
             signal.raise_signal(signal.SIGINT)

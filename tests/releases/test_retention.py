@@ -21,8 +21,8 @@ def test_an_endpoint_that_was_paused_for_40_days_gets_everything(kind, tmp_path,
     """With `keep_days: 30` in all streams but one, which a notice names. The notifications have their issued ids."""
     settings_of = backlogs.settings_of
 
-    def with_limits(*arguments):
-        settings = settings_of(*arguments)
+    def with_limits(*arguments, **options):
+        settings = settings_of(*arguments, **options)
         declared = {"letters": settings.streams["shop"], **settings.streams}
         streams = {name: stream.model_copy(update={"keep_days": 30}) for name, stream in declared.items()}
         return settings.model_copy(update={"streams": streams | {"roads": declared["roads"]}})

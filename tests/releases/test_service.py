@@ -12,7 +12,7 @@ import pytest
 from sardonyx.service import Service
 from sardonyx.service.notices.remedies import SUSPENSION_REMEDY
 from sardonyx.service.operations.backup import restore
-from sardonyx.store import Store
+from sardonyx.store import Store, tables
 from sardonyx.store.service.counters.events import Kind
 from sardonyx.store.service.counters.writing import CounterWriter
 from tests.console import ledger
@@ -113,6 +113,14 @@ def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeyp
         publish(session, *documents)
         session.service.stages.publishing.follow()  # the service measures join state only once a second
 
+    def call_after_the_upgrade_step(session, account, method, path, *body, call=tenants.Session.call):
+        if path == "endpoints/ana/resume":  # her mails of a transformation are recognised by their links
+            ana = tables.endpoint.update().filter_by(endpoint_id="@acme:ana")
+            with session.service.store.writing() as connection:
+                connection.execute(ana.values(with_document=True))
+        return call(session, account, method, path, *body)
+
+    monkeypatch.setattr(tenants.Session, "call", call_after_the_upgrade_step)
     monkeypatch.setattr(tenants.Session, "publish", publish_and_measure)
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     if data == "restored":

@@ -430,7 +430,7 @@ def test_an_answer_that_is_no_text(opened: Open) -> None:
             await asyncio.to_thread(service.register, Subscription("odd", "/a"), Delivery(endpoint="odd"))
             await publish(service, 0, 1)
             await soon(lambda: service.attempts("odd"), 20)
-            assert (service.attempts("odd")[0].answer or "").endswith("/caf?")
+            assert f"it leads to http://127.0.0.1:{port}/***" in (service.attempts("odd")[0].answer or "")
 
     asyncio.run(run())
 

@@ -21,6 +21,7 @@ ONE = "<r>Zürich</r>"
 DUMP = f"<all>{ONE}<r>Genève</r></all>"
 SENT = datetime(2020, 5, 4, 12, tzinfo=UTC)
 DEFLATED = {"content-encoding": "deflate, ISO-8859-1"}
+FAULTY = {"sardonyx-fault": "source: the prefilter could not read it"}
 
 
 async def refuse(service, body, headers, **options):
@@ -47,10 +48,10 @@ def texts(service):
     ],
     ids=["charset", "wrong declaration", "deflate", "gzip", "zip", "records", "extract"],
 )
-def test_after_an_unreadable_header(tmp_path, body, headers, options, expected):
+def test_after_a_fault_in_a_header(tmp_path, body, headers, options, expected):
     async def test():
         service = make(tmp_path)
-        number = await refuse(service, body, headers | {"timestamp": "soon"}, **options)
+        number = await refuse(service, body, headers | FAULTY, **options)
         assert service.dead_letter_payload(number)[2] == body
         assert (await service.replay(number)).refused is None
         assert (texts(service), service.dead_letters()) == (expected, [])
@@ -85,7 +86,7 @@ def test_after_the_limit_is_raised(tmp_path, pack, headers, record):
 def test_the_console_offers_the_decoded_text_for_correction(tmp_path):
     service = make(tmp_path)
     with asyncio.Runner() as runner:
-        number = runner.run(refuse(service, zlib.compress(ONE.encode("latin-1")), DEFLATED | {"timestamp": "soon"}))
+        number = runner.run(refuse(service, zlib.compress(ONE.encode("latin-1")), DEFLATED | FAULTY))
         console = TestClient(create_app(service))
         console.get("/sign-in", params={"code": service.keys.sign_in_code()})
         assert "Zürich" in console.get(f"/dead-letters/{number}").text

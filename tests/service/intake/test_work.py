@@ -65,7 +65,7 @@ def test_the_short_way_checks_keys_scopes_streams_and_sizes(tmp_path):
                     return response.status
 
             await (await client.put("/v1/tenants/acme", json={"streams": ["own"], "publish_streams": ["own"]})).read()
-            reader, tenant = await key(scopes=["read"]), await key(scopes=["publish"], tenant="acme")
+            reader, tenant = await key(scopes=["read"], tenant=None), await key(scopes=["publish"], tenant="acme")
             assert await put("s/documents/1", {"Authorization": "Bearer wrong"}) == 401
             assert await put("s/documents/1", {"Authorization": "Bearer wrong", "Accept": "text/html"}) == 401
             assert await put("s/documents/1", reader) == 403

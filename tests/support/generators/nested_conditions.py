@@ -24,6 +24,11 @@ def filled(form: str, random: Random) -> str:
     return re.sub("#", lambda _: random.choice(_LITERALS), form)
 
 
+def _combined(left, operator, right):
+    """An `except` whose right side can never be among its left side is refused."""
+    return f"({left} except ({left} intersect {right}))" if operator == "except" else f"({left} {operator} {right})"
+
+
 class Forms:
     """Draws forms; `depth` says how much further the parts of each may nest."""
 
@@ -79,7 +84,7 @@ class Forms:
             lambda: f"{self._one('head', 'tail', 'reverse', 'data', 'distinct-values')}({nodes()})",
             lambda: f"subsequence({nodes()}, {self._one('1, 2', '2')})",
             lambda: f"({self._flwor(scope, depth - 1, lambda inner: self._nodes(inner, 0))})",
-            lambda: f"({nodes()} {self._one('|', ',', 'except')} {nodes()})",
+            lambda: _combined(nodes(), self._one("|", ",", "except"), nodes()),
             lambda: f"({nodes()})/p",
         )
 
