@@ -106,8 +106,9 @@ $(VENV)/.developing: $(VENV)/.extras
 	@CFLAGS='-O0 -g0' $(INSTALL) --requirements pyproject.toml --extra dev
 	@touch $@
 
+# The PyO3 of mokaccino does not know this Python yet, but builds for its stable ABI.
 $(VENV)/.measuring: $(VENV)/.developing
-	@$(INSTALL) --requirements pyproject.toml --extra bench
+	@PYO3_USE_ABI3_FORWARD_COMPATIBILITY=1 $(INSTALL) --requirements pyproject.toml --extra bench
 	@touch $@
 
 install: $(VENV)/.built $(VENV)/.developing $(VENV)/.installed ## create .venv, and install the package with all that developers need (incremental)

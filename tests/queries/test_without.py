@@ -252,9 +252,12 @@ def test_an_except_that_can_never_remove_a_node_is_refused(query):
     assert "`except` leaves out only whole items" in refusal(query).message
 
 
-def test_a_stored_except_is_reported_as_refused():
-    report = Broker().register_many([("q", "/r except //name", "xquery")], stored=True)
-    assert [letter.subscription_id for letter in report.refused] == ["q"]
+def test_a_stored_except_loads_and_reports_its_refusal_in_place_of_each_result():
+    broker = Broker()
+    assert not broker.register_many([("q", "/r except //name", "xquery")], stored=True).refused
+    report = broker.publish_many([RECORD, "<other/>"])
+    (letter,) = report.dead_letters
+    assert (len(report), "the query is refused" in letter.message) == (0, True)
 
 
 @pytest.mark.parametrize(

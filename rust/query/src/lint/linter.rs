@@ -73,7 +73,7 @@ impl Linter {
             }
         })?;
         if let Select::Construct { module, .. } = &join.select {
-            refuse_ineffective_except(module, written, prefixes)?;
+            refuse_ineffective_except(module, written, context)?;
         }
         let contradiction = join.operators.iter().find_map(contradicted_key);
         let warning = contradiction.or(found.into_inner()).or_else(|| match &join.select {
@@ -142,12 +142,17 @@ impl Linter {
     }
 }
 
-/// Refuses a query whose `except` leaves in the result the nodes that it names.
+/// Refuses a new query whose `except` leaves in the result the nodes that it names. A stored query loads, and reports
+/// its refusal in place of each result (`syntax/xquery/redactions.rs`).
 ///
 /// # Errors
 /// With the call of `sx:without` that removes these nodes.
-pub fn refuse_ineffective_except(module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Result<(), XQueryError> {
-    let Some(offset) = written.find("except") else { return Ok(()) };
+pub fn refuse_ineffective_except(
+    module: &Module,
+    written: &str,
+    context: &StaticContext<'_>,
+) -> Result<(), XQueryError> {
+    let Some(offset) = written.find("except").filter(|_| !context.limits.is_stored) else { return Ok(()) };
     let Some(operands) = find_ineffective(&module.body) else { return Ok(()) };
     let (mut builder, mut symbols) = (QueryBuilder::default(), Symbols::default());
     let mut lowering = Lowering::new(&mut builder, &mut symbols);
@@ -155,7 +160,8 @@ pub fn refuse_ineffective_except(module: &Module, written: &str, prefixes: &[(&s
     let root = builder.expr(cells::Expr::Sequence(NONE));
     let parsed = ParsedQuery { root: builder.mark_xpath3(root), builder: &builder };
     let constants: Vec<ConstantRef<'_>> = parsed.constants().iter().map(Constant::as_ref).collect();
-    let printer = Printer { query: parsed.query(), constants: &constants, symbols: &symbols, prefixes: Some(prefixes) };
+    let printer =
+        Printer { query: parsed.query(), constants: &constants, symbols: &symbols, prefixes: Some(context.namespaces) };
     let [left, right] = operands.map(|operand| printer.text(operand));
     let message = Subject { printer, usage: Usage::Result, written }.named(format!(
         "`except` leaves out only whole items of `{left}`, so the nodes of `{right}` inside these items stay: to remove \

@@ -70,7 +70,7 @@ fn parse_one<'b>(input: &UnparsedRegistration<'b>, limits: QueryLimits) -> Parse
     let context = StaticContext { namespaces: input.namespaces, limits };
     let refusal = |error| (input.row, input.id, error);
     let module = parse(input.query, &context).map_err(refusal)?;
-    refuse_ineffective_except(&module, input.query, input.namespaces).map_err(refusal)?;
+    refuse_ineffective_except(&module, input.query, &context).map_err(refusal)?;
     Ok(Registration {
         id: input.id.into(),
         query: input.query.into(),
