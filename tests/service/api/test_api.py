@@ -77,7 +77,7 @@ def test_subscriptions(client: TestClient) -> None:
     assert (wrong.status_code, wrong.json()["type"], wrong.json()["column"]) == (422, "urn:sardonyx:query_syntax", 7)
     made = client.put("/v1/subscriptions/x/y", json={"query": "/b", "expect_every_seconds": 60})
     assert (made.status_code, made.json()["warnings"]) == (201, ["it matches none of the last 1 documents"])
-    changed = client.put("/v1/subscriptions/x/y", json={"query": "/a"}).json()
+    changed = client.put("/v1/subscriptions/x/y", json={"query": "/a", "expect_every_seconds": None}).json()
     assert changed["warnings"] == []
     known = client.get("/v1/subscriptions/x/y").json()
     assert (known["query"], known["expect_every_seconds"]) == ("/a", None)

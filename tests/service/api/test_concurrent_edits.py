@@ -56,7 +56,7 @@ class Model:
                     return False
                 self.has_spare = False
             case "put":
-                return self._register((known or NEW) | {"language": "xpath", "expect_every_seconds": None} | fields)
+                return self._register((known or NEW) | {"language": "xpath"} | fields)
             case "import":
                 return self._register((known or NEW) | fields)
             case _ if known is None:

@@ -161,10 +161,23 @@ def test_a_put_keeps_the_stream_and_the_endpoint_that_it_omits(site):
     user = site.start()
     add_paused(user, "partner")
     assert put(query="/a", stream="public", endpoint="partner", once_per="/a/@k") == ["public", "partner", "/a/@k"]
-    assert put(query="//a") == ["public", "partner", None]
+    assert put(query="//a") == ["public", "partner", "/a/@k"]
     assert user.publish("internal", "secret", "<a/>")["subscriptions"] == []
-    assert put(query="//a", endpoint=None) == ["public", None, None]
+    assert put(query="//a", endpoint=None, once_per=None) == ["public", None, None]
     assert put(query="//a", stream=None) == [None, None, None]
+
+
+@pytest.mark.usefixtures("only_settle")
+def test_a_put_keeps_the_options_that_withhold_notifications(site):
+    user = site.start(streams={"alerts": {"profile": "cap"}})
+    options = {"area": {"type": "Point", "coordinates": [9.5, 47.5]}, "once_per": "/*/@k", "once_per_seconds": 60}
+    options |= {"delay_seconds": 3600, "expect_every_seconds": 7200}
+    user.subscribe("s", "/cap:alert", stream="alerts", **options)
+    user.subscribe("s", "//cap:info")
+    assert user.get("/v1/subscriptions/s").items() >= options.items()
+    user.subscribe("s", "//cap:info", area=None, once_per=None)
+    cleared = dict.fromkeys(("area", "once_per", "once_per_seconds"))
+    assert user.get("/v1/subscriptions/s").items() >= (options | cleared).items()
 
 
 @pytest.mark.usefixtures("only_settle")

@@ -205,7 +205,7 @@ def test_a_tenant_over_its_quota_is_told_and_nobody_else_loses_anything(site, de
     text = acme.get(f"/v1/documents/{notice['document']}")
     assert ("waited for its delay" in text) == bool(delay)
 
-    assert "were not matched" in acme.subscribe("copy", **COPY)["warnings"][0]
+    assert "were not matched" in acme.subscribe("copy", **COPY, delay_seconds=None)["warnings"][0]
     retry = f"/v1/dead-letters/{letters[0]['number']}"
     assert "quotas.notification_bytes_per_day" in acme.refused(422, "POST", retry)
     operator.ok("PUT", "/v1/tenants/acme", {"quotas": {"notification_bytes_per_day": 10**6}})
@@ -219,7 +219,7 @@ def test_held_results_reach_the_log_in_order(site):
     acme = site.tenant("acme")
     acme.subscribe("late", **COPY, delay_seconds=timedelta(hours=1).total_seconds())
     operator.publish_many("shop", {name: f"<a>{name}</a>" for name in "bac"})
-    acme.subscribe("late", **COPY)
+    acme.subscribe("late", **COPY, delay_seconds=None)
     operator.publish("shop", "d", "<a>d</a>")
     assert [each["result"] for each in acme.get("/v1/notifications")] == [f"<r><a>{n}</a></r>" for n in "bacd"]
 

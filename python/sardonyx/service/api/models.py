@@ -114,15 +114,22 @@ class SubscriptionFields(Draft, Wishes):
 
     def definition(self, subscription_id: str, stored: StoredSubscription | None) -> Definition:
         """What to register in place of the `stored` subscription."""
-        fields = self if stored is None else self.model_copy(update=self._kept(stored))
+        fields = self if stored is None else self.model_copy(update=self._kept_values(stored))
         is_named = "display_name" in self.model_fields_set
         status = Status((self.display_name or "").strip() if is_named else None, self.paused)
         return Definition(fields.subscription(subscription_id), fields.wishes(), fields.delay, status)
 
-    def _kept(self, stored: StoredSubscription) -> dict[str, Any]:
+    def _kept_values(self, stored: StoredSubscription) -> dict[str, Any]:
         """The stored fields that stay because they are left out."""
-        fields = {"stream": stored.subscription.stream, "endpoint": stored.endpoint}
-        return {name: value for name, value in fields.items() if name not in self.model_fields_set}
+        omitted = self._lasting_fields() - self.model_fields_set
+        if self.once_per is None and "once_per" in self.model_fields_set:
+            omitted.discard("once_per_seconds")
+        kept = {name: getattr(stored.subscription if name in Draft.model_fields else stored, name) for name in omitted}
+        return kept | {"area": json.loads(kept["area"])} if kept.get("area") else kept
+
+    def _lasting_fields(self) -> set[str]:
+        """The fields that may be left out and then stay. The other fields describe the query, and go with it."""
+        return {"stream", *Wishes.model_fields}
 
 
 def _without_defaults(schema: dict[str, Any]) -> None:
@@ -138,9 +145,8 @@ class SubscriptionChanges(SubscriptionFields):
 
     query: str = Field(default="", description="The text of the query.")
 
-    def _kept(self, stored: StoredSubscription) -> dict[str, Any]:
-        omitted = {*Draft.model_fields, *Wishes.model_fields} - self.model_fields_set
-        return SubscriptionState.of(stored).model_dump(include=omitted)
+    def _lasting_fields(self) -> set[str]:
+        return {*Draft.model_fields, *Wishes.model_fields}
 
 
 class SubscriptionState(SubscriptionFields):

@@ -48,8 +48,8 @@ def router() -> APIRouter:
         and column. `warnings` says if no stored document would have matched. It ends a suspension, but no pause.
         An edited join starts from the stored documents of its window, and so does a new join that looks back.
 
-        If `stream` or `endpoint` is left out, it keeps its value; null clears it. A new `endpoint` also gets the
-        notifications that have not reached the former one.
+        If `stream` or a delivery option, such as `endpoint` or `area`, is left out, it keeps its value; null clears it.
+        A new `endpoint` also gets the notifications that have not reached the former one.
         """
         change = partial(fields.definition, subscription_id)
         made = account.edit(subscription_id, change, may_publish=request.state.key.allows("publish"), replay=replay)
