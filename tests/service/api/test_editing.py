@@ -181,6 +181,18 @@ def test_a_put_keeps_the_options_that_withhold_notifications(site):
 
 
 @pytest.mark.usefixtures("only_settle")
+def test_a_form_that_changes_a_removed_subscription_does_not_bring_it_back(site):
+    user = site.start()
+    user.subscribe("s", "/a")
+    user.ok("DELETE", "/v1/subscriptions/s")
+    visitor = Visitor(site, user.key)
+    form = {"query": "//a", "changes": "s", "do": "save"}
+    assert "no such subscription" in text_of(visitor.post("/try", subscription_id="s", **form))
+    visitor.post("/try", subscription_id="copy", **form)
+    assert [each["subscription_id"] for each in user.get("/v1/subscriptions")] == ["copy"]
+
+
+@pytest.mark.usefixtures("only_settle")
 def test_a_put_keeps_the_schedule_and_the_owner_that_it_omits(site):
     def put(**fields):
         state = user.ok("PUT", "/v1/endpoints/daily", fields)

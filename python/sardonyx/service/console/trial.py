@@ -36,7 +36,7 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
-from sardonyx.service.accounts.changes import Definition
+from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.accounts.editing import edit
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import conditions_of, marks, with_condition
@@ -279,7 +279,7 @@ class Trial:
                 f"there is a subscription {name!r} already; change that one, or choose another name"
             )
         area = as_geojson(fields.area) if fields.area.strip() else None
-        known = stored if name == fields.changes else self._changed(fields)
+        known = existing(stored, name) if name == fields.changes else self._changed(fields)
         wishes = replace(Delivery() if known is None else known.wishes, endpoint=fields.endpoint or None, area=area)
         if fields.once_per is not None:
             key = fields.once_per.strip() or None
