@@ -33,6 +33,7 @@ from sardonyx.store.columns import has_notified
 from sardonyx.store.reading import search
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
+from sardonyx.store.scope import EVERYTHING
 from sardonyx.store.service.delivery.claim import Claim
 from sardonyx.store.service.delivery.lock import ServiceLock
 from sardonyx.store.service.maintenance.opening import open_store
@@ -139,7 +140,7 @@ class Stages:
         )
         gauge("sardonyx_tenants", "Tenants.", lambda: len(self.tenants))
         gauge("sardonyx_tenant_join_state_bytes", "The state of all tenants' joins.", joins.tenant_state_bytes)
-        gauge("sardonyx_join_deadlines", "Open deadlines of all joins.", lambda: joins.open_deadlines("").open)
+        gauge("sardonyx_join_deadlines", "Open deadlines of all joins.", lambda: joins.open_deadlines(EVERYTHING).open)
         gauge(
             "sardonyx_join_queue_bytes", "The documents that wait in the store for a slower source.", joins.queued_bytes
         )

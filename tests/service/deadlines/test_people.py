@@ -24,6 +24,7 @@ from tests.service.deadlines.conftest import (
     without_lateness,
 )
 from tests.service.receiver import receiving
+from tests.service.tenants.conftest import User
 from tests.service.tenants.conftest import site as site
 
 
@@ -109,7 +110,11 @@ def test_routes_and_pages_show_what_is_pending_and_explain_it(site, is_tenant):
     assert user.get("/v1/deadlines") == {**state, "pending": []}
     assert user.get("/v1/subscriptions/watch")["deadlines"] == {**state, "pending": [{"documents": ["o2"], "due": due}]}
     assert "deadlines" not in user.get("/v1/subscriptions/plain")
-    assert site.tenant("other").get("/v1/deadlines") == {**state, "open": 0, "next_due": None, "pending": []}
+    nothing = {**state, "open": 0, "next_due": None, "pending": []}
+    assert site.tenant("other").get("/v1/deadlines") == nothing
+    reader = User(site, operator.ok("POST", "/v1/keys", {"name": "reader", "scopes": ["read"]})["key"])
+    assert reader.get("/v1/deadlines") == (nothing if is_tenant else {**state, "pending": []})
+    assert operator.get("/v1/deadlines") == {**state, "pending": []}
     assert [each["kind"] for each in user.get("/v1/notifications?subscription_id=watch")] == ["absence"]
     assert "sardonyx_join_deadlines 1.0" in operator.get("/metrics")
 

@@ -630,8 +630,8 @@ class Account(Queries):
         return None if time_us is None else from_microseconds(time_us)
 
     def deadlines(self) -> OpenDeadlines:
-        """The open deadlines of its joins, and the outages for which they wait; for the operator, those of all."""
-        return replace(self.stages.joins.status.open_deadlines(self.scope.prefix), is_rebuilding=self.is_rebuilding())
+        """The open deadlines of the joins in its scope, and the outages for which they wait."""
+        return replace(self.stages.joins.status.open_deadlines(self.scope), is_rebuilding=self.is_rebuilding())
 
     def pending(self, subscription_id: str, limit: int = 20) -> OpenDeadlines | None:
         """The open deadlines of a subscription, with the first ones; None unless it is a running join over time."""
@@ -646,7 +646,7 @@ class Account(Queries):
         with self.store.reading() as connection:
             names = join_rebuilds.due_ids(connection)
         if subscription_id is None:
-            return any(name.startswith(self.scope.prefix) for name in names)
+            return any(map(self.scope.has, names))
         return self.scope.stored(subscription_id) in names
 
     def keeps_state_in_pause(self, known: StoredSubscription) -> bool:

@@ -61,7 +61,7 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis) -
     stops = readers.stopped(account.store, [account.scope.stored(name) for name in names])
     failures, since, rows = last_failures(account, names), account.clock.now() - RECENT, []
     has_joins = any(known.subscription.language == "xscl" for known in found)
-    has_outage = has_joins and bool(account.stages.joins.status.holding_outages(account.scope.prefix))
+    has_outage = has_joins and bool(account.stages.joins.status.holding_outages(account.scope))
     for known in found:
         name, endpoint = known.subscription.subscription_id, endpoints.get(known.endpoint or "")
         last_matched_at = last_times.get(known.number, known.last_matched_at)

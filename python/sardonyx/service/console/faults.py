@@ -147,7 +147,7 @@ def _sources(account: Account) -> Iterator[tuple[_Key, Entry]]:
     status = account.stages.joins.status
     # Every source has a backlog when it starts. That is a fault only if it delays a deadline.
     is_overdue = account.scope.prefix in (status.overdue or ())
-    holding = status.holding_outages(account.scope.prefix)
+    holding = status.holding_outages(account.scope)
     if outages := [str(outage) for outage in holding if is_overdue or outage.cause != "backlog"]:
         outages[_LISTED:] = [f"And {counted(len(outages) - _LISTED, 'more source')}."] if outages[_LISTED:] else []
         kind, action = "deadlines-held", ("Open the sources", place("sources"))

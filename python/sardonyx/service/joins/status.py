@@ -17,6 +17,7 @@ from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.details import Outage
+from sardonyx.store.scope import Scope
 
 __all__ = ["JoinStatus"]
 
@@ -56,17 +57,17 @@ class JoinStatus:
         broker = self._deadlines.join_broker(owner)
         return None if broker is None else broker.settings
 
-    def open_deadlines(self, owner: str) -> OpenDeadlines:
-        """The open deadlines of a tenant or, for the operator, of all owners."""
-        return self._timekeeper.state_of(owner)
+    def open_deadlines(self, scope: Scope) -> OpenDeadlines:
+        """The open deadlines of the joins in a scope."""
+        return self._timekeeper.state_of(scope)
 
     def open_deadlines_of(self, subscription_id: str, limit: int) -> OpenDeadlines | None:
         """The open deadlines of one join, with the first `limit` of them; None if it needs no time to pass."""
         return self._timekeeper.state_of_subscription(subscription_id, limit)
 
-    def holding_outages(self, owner: str) -> tuple[Outage, ...]:
-        """The outages for which an owner's deadlines wait."""
-        return self._timekeeper.held_for(owner)
+    def holding_outages(self, scope: Scope) -> tuple[Outage, ...]:
+        """The outages for which the deadlines in a scope wait."""
+        return self._timekeeper.held_for(scope)
 
     @property
     def overdue(self) -> Mapping[str, Sequence[Outage]] | None:

@@ -25,6 +25,7 @@ from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store
 from sardonyx.store.details import Outage
 from sardonyx.store.joins import uptime
+from sardonyx.store.scope import Scope
 from sardonyx.store.service.bypasses import BypassDetector
 
 __all__ = ["MOST_LISTED", "OpenDeadlines", "Pending", "Timekeeper"]
@@ -635,20 +636,23 @@ class Timekeeper:
             self._saved_idle |= changed
             self.outages.mark_saved()
 
-    def state_of(self, owner: str) -> OpenDeadlines:
-        """The open deadlines of a tenant or, for the operator, of all owners. Thread-safe and blocking."""
-        total, first_us, counts, is_estimate = count_deadlines(self._visible_engines(owner))
+    def state_of(self, scope: Scope) -> OpenDeadlines:
+        """The open deadlines of the joins in a scope. Thread-safe and blocking."""
+        total, first_us, counts, is_estimate = count_deadlines(self._visible_engines(scope))
         first = None if first_us is None else _moment(first_us)
-        return OpenDeadlines(total, first, self.held_for(owner), (), counts, is_estimate)
+        return OpenDeadlines(total, first, self.held_for(scope), (), counts, is_estimate)
 
-    def held_for(self, owner: str) -> tuple[Outage, ...]:
+    def held_for(self, scope: Scope) -> tuple[Outage, ...]:
         """The `held` of `state_of`, without the cost of counting. Thread-safe and blocking."""
-        engines = self._visible_engines(owner)
+        owner = scope.prefix
+        engines = self._visible_engines(scope)
         return self._holding_outages(owner, self._awaited_streams(owner, engines)) if engines else ()
 
-    def _visible_engines(self, owner: str) -> list[JoinEngine]:
-        brokers = [self._deadlines.broker(owner)] if owner else [broker for _, broker in self._deadlines.brokers()]
-        return [broker.joins for broker in brokers if broker is not None]
+    def _visible_engines(self, scope: Scope) -> list[JoinEngine]:
+        if scope.is_everything:
+            return [broker.joins for _, broker in self._deadlines.brokers()]
+        broker = self._deadlines.broker(scope.prefix)
+        return [] if broker is None else [broker.joins]
 
     def state_of_subscription(self, subscription_id: str, limit: int) -> OpenDeadlines | None:
         """The open deadlines of a join, by its stored id; None if it uses no timers. Thread-safe and blocking."""
