@@ -161,6 +161,16 @@ def test_a_store_pauses_and_resumes(caplog):
     assert not caplog.messages
 
 
+@pytest.mark.parametrize("fields", [{"query": "/a["}, {"query": None}, {"query": "/a", "area": "north"}])
+def test_a_store_pauses_for_a_row_that_is_off_although_another_field_is_wrong(fields):
+    with Store() as store, closing(Matcher(store)) as matcher:
+        store.register_many(dict.fromkeys(("on", "off", "valid"), "/a"))
+        rows = [{"id": name, "enabled": name == "on", **fields} for name in ("on", "off", "valid", "new")]
+        assert len(store.register_many([*rows, {"id": "valid", "query": "/a"}]).refused) == 4
+        assert sorted(each.subscription_id for each in matcher.publish_many(["<a/>"])) == ["on", "valid"]
+        assert len(store) == 3
+
+
 def test_a_switch_does_not_make_a_json_file_in_a_folder_one_of_subscriptions(tmp_path):
     (tmp_path / "rules.csv").write_text("id,query\n1,/order\n")
     (tmp_path / "searches.json").write_text(json.dumps([{"id": 1, "query": "tea", "status": "done"}]))

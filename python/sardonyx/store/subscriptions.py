@@ -11,7 +11,7 @@ import logging
 import tempfile
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import cache, partial
@@ -39,7 +39,7 @@ from sardonyx.store.reference_data import admission
 from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.refusals import careful_mode
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
-from sardonyx.store.status import IS_IN_FORCE, IS_PAUSED, STATUS, Status
+from sardonyx.store.status import IS_IN_FORCE, IS_PAUSED, PAUSED, STATUS, Status
 from sardonyx.store.stopped_matches import removal_statements
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
@@ -186,6 +186,8 @@ class Registration:
         self._cautions = Cautions()
         self._restarted: list[str] = []
         self._paused: list[str] = []
+        self._refused_off: set[str] = set()
+        """The ids of the refused rows that are switched off, until their subscriptions are paused."""
         self._orphaned: list[str] = []
         self._streams: dict[str | None, str] = {}
         """The first subscription of each stream."""
@@ -216,6 +218,8 @@ class Registration:
                         on_progress(total)
             if max_refused is not None and total > max_refused:
                 self._check_refused(max_refused, self._duplicates())
+            for batch in self._batches if self._refused_off else ():  # a valid row of the same id decides
+                self._refused_off -= {name for at, name in enumerate(batch.ids.to_pylist()) if at not in batch.refused}
             file.seek(0)
             with pa.ipc.open_stream(file) as reader:
                 versions = [self._write_part(part) for part in reader] if part_rows else []
@@ -261,6 +265,8 @@ class Registration:
         errors = self._faults(table, index) | screened
         self._batches.append(Registered(ids, frozenset(errors), batch.locate))
         self._refused += given.refused
+        self._refused_off.update(given.refused_off)
+        self._note_refused_off(table, errors)
         for row, error in errors.items():
             self._refuse(batch, row, error)
         self._warnings += (*given.warnings, *tabular.look_alikes(batch, errors))
@@ -350,6 +356,20 @@ class Registration:
     ) -> None:
         name = shown(batch.table["subscription_id"][row].as_py())
         self._refused.append(replace(tabular.rejection(batch, row, error), subscription_id=name))
+
+    def _note_refused_off(self, table: pa.Table, refused: Iterable[int], shown: Callable[[str], str] = str) -> None:
+        """Only the switch of a row counts. A refused edit that asks for a pause changes nothing."""
+        if self._status.paused is None:
+            names = (table["subscription_id"][row].as_py() for row in refused if table["paused"][row].as_py())
+            self._refused_off.update(map(shown, filter(None, names)))
+
+    def _pause_refused_off(self, connection: sa.Connection, version: int) -> None:
+        names = [name for name in map(self._policy.scope.stored, sorted(self._refused_off)) if is_storable(name)]
+        for name, reason in _stored(connection, names, ["suspended_reason"]):
+            if reason != PAUSED:
+                with suppress(InvalidFieldError):  # a running join reads its stream; the row is reported already
+                    write_pause(connection, version, name, self._status.at)
+        self._refused_off.clear()
 
     def _qualified(self, table: pa.Table) -> pa.Table:
         """Staged rows with their ids as they are stored."""
@@ -460,6 +480,7 @@ class Registration:
                     self._policy.follower.move(connection)
             paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
             self._paused += (shown(name) for name in connection.scalars(paused) if name not in paused_on_request)
+            self._pause_refused_off(connection, version)
             self._orphaned += orphans.settle()
             if self._policy.before_commit is not None:
                 self._policy.before_commit(connection)
@@ -477,6 +498,7 @@ class Registration:
             self._streams.setdefault(stream, first)
 
     def _without_refused(self, table: pa.Table, errors: Mapping[int, SardonyxError]) -> pa.Table:
+        self._note_refused_off(table, errors, self._policy.scope.shown)
         for row, error in errors.items():
             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, self._policy.scope.shown)
         return table.filter([row not in errors for row in range(table.num_rows)]) if errors else table
@@ -815,6 +837,19 @@ def _isolate(connection: sa.Connection, version: int) -> None:
     is_derived = (prefix_of(known.stream) == prefix) & (known.stream != prefix + NOTICES)
     isolated = sa.update(tables.subscription).where(known.version == version, (known.language == "xscl") | is_derived)
     connection.execute(isolated.where(is_tenants).values(is_isolated=True))
+
+
+def write_pause(connection: sa.Connection, version: int, subscription_id: str, now: datetime) -> None:
+    """As `suspension.pause`, within the change `version`. It raises before it writes anything."""
+    is_it = (_subscription.subscription_id == subscription_id) & ~IS_PAUSED
+    if joins := [row | {"paused": True} for row in chained_pauses.stored_joins(connection, is_it)]:
+        for _, error in chained_pauses.refusals(connection, joins):
+            raise error
+        if may_rebuild(connection):
+            join_rebuilds.pause(connection, is_it, now)
+    keep_delayed(connection, version, is_it)
+    paused = sa.update(tables.subscription).where(is_it)
+    connection.execute(paused.values(version=version, suspended_at=now, suspended_reason=PAUSED))
 
 
 def keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:

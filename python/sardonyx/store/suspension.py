@@ -11,11 +11,10 @@ from sqlalchemy.dialects import postgresql
 
 from sardonyx.store import tables
 from sardonyx.store.db import engines
-from sardonyx.store.db.database import Database, may_rebuild
+from sardonyx.store.db.database import Database
 from sardonyx.store.db.namespace import Lock
-from sardonyx.store.joins import chained_pauses, join_rebuilds
-from sardonyx.store.status import IS_PAUSED, IS_SUSPENDED, PAUSED
-from sardonyx.store.subscriptions import keep_delayed, next_version
+from sardonyx.store.status import IS_SUSPENDED
+from sardonyx.store.subscriptions import next_version, write_pause
 
 __all__ = ["Suspension", "add_strikes", "mark_told", "pause", "suspend", "suspended", "untold"]
 
@@ -52,16 +51,7 @@ def pause(connection: sa.Connection, subscription_id: str, now: datetime) -> Non
 
     Raises `InvalidFieldError` for a join whose stream a running join reads.
     """
-    is_it = (_subscription.subscription_id == subscription_id) & ~IS_PAUSED
-    version = next_version(connection)
-    if joins := [row | {"paused": True} for row in chained_pauses.stored_joins(connection, is_it)]:
-        for _, error in chained_pauses.refusals(connection, joins):
-            raise error
-        if may_rebuild(connection):
-            join_rebuilds.pause(connection, is_it, now)
-    keep_delayed(connection, version, is_it)
-    paused = sa.update(tables.subscription).where(is_it)
-    connection.execute(paused.values(version=version, suspended_at=now, suspended_reason=PAUSED))
+    write_pause(connection, next_version(connection), subscription_id, now)
 
 
 def add_strikes(

@@ -9,7 +9,7 @@ import pytest
 from sardonyx.service.accounts import moving
 from sardonyx.store.service.delivery.redirecting import redirect
 from tests.service.channels.conftest import mailbox as mailbox
-from tests.service.tenants.conftest import JOIN, on_both
+from tests.service.tenants.conftest import JOIN, User, on_both
 from tests.service.tenants.conftest import only_settle as only_settle
 from tests.service.tenants.conftest import site as site
 from tests.service.tenants.visitor import Visitor, text_of
@@ -62,6 +62,23 @@ def test_a_pause_lasts_until_it_is_resumed(site):
     for path in ("/v1/subscriptions/none/pause", "/v1/subscriptions/none/resume"):
         user.refused(404, "POST", path)
     user.refused(404, "PATCH", "/v1/subscriptions/none", {"paused": True})
+
+
+@on_both
+def test_a_refused_row_that_is_off_pauses_only_a_subscription_of_its_account(site):
+    operator = site.start()
+    user = site.tenant("acme")
+    writer = User(site, operator.ok("POST", "/v1/keys", {"name": "writer", "scopes": ["read", "subscribe"]})["key"])
+    faults = {"query": {"query": "/a["}, "cell": {"delay_seconds": "soon"}, "endpoint": {"endpoint": "none"}}
+    for name in (*faults, "edited"):
+        user.subscribe(name, "/a")
+        operator.subscribe(name, "/a")
+    rows = [{"id": name, "query": "/a", "enabled": False, **fields} for name, fields in faults.items()]
+    assert writer.load([row | {"id": f"@acme:{row['id']}"} for row in rows])["refused_count"] == 3
+    assert user.get("/v1/subscriptions?paused=true") == []
+    assert user.load(rows)["refused_count"] == 3
+    user.cannot_subscribe("/a[", "edited", paused=True)
+    assert sorted(operator.publish("shop", "d", "<a/>")["subscriptions"]) == ["@acme:edited", *sorted([*faults, "edited"])]
 
 
 def test_an_export_keeps_pauses_and_names(site):

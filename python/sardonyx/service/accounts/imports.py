@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -38,7 +39,7 @@ def _with_first_word(batches: Iterator[SubscriptionBatch]) -> Iterator[Subscript
     """Add a warning for the first filter that is only words. A whole file of them needs only one."""
     for batch in batches:
         if (warning := _about_words(batch.table)) is not None:
-            yield SubscriptionBatch(batch.table, batch.refused, batch.locate, (*batch.warnings, warning))
+            yield replace(batch, warnings=(*batch.warnings, warning))
             break
         yield batch
     yield from batches
@@ -71,7 +72,7 @@ def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
                 errors[row] = InvalidFieldError(str(error), subscription_id=name)
         table = table.append_column(field, pa.array(values, field.type))
     table = table.append_column(OMITTED, pa.array(omitted, OMITTED.type))
-    return refusing(SubscriptionBatch(table, batch.refused, batch.locate, batch.warnings), errors)
+    return refusing(replace(batch, table=table), errors)
 
 
 def _omitted(given: pa.Table) -> list[int]:
