@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from sardonyx import Broker, BrokerSettings, Document, Limits, read_documents
+from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription, read_documents
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, population
-from sardonyx.store import SavedIndex, Store
+from sardonyx.store import Delivery, SavedIndex, Store
 from sardonyx.store.db.namespace import Lock
 
 
@@ -383,3 +383,25 @@ def test_the_log_of_sqlite_is_moved_into_the_database(tmp_path: Path) -> None:
         shutil.copy(tmp_path / "store.db", tmp_path / "copy.db")
     with Store(tmp_path / "copy.db") as copy:
         assert len(copy) == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "lacking", "cleared"),
+    [
+        ("rules.csv", "id,query\ns,//p:a\n", "id,query,stream\ns,/p:a,\n"),
+        ("rules.jsonl", '{"id": "s", "query": "//p:a"}', '{"id": "s", "query": "/p:a", "stream": null}'),
+    ],
+)
+def test_a_file_keeps_the_stored_fields_that_it_lacks(tmp_path, name, lacking, cleared):
+    def stored():
+        with store.reading() as connection:
+            return tuple(connection.exec_driver_sql("SELECT query, stream, endpoint, once_per FROM subscription").one())
+
+    file = tmp_path / name
+    with Store() as store:
+        first = Subscription("s", "/p:a", namespaces={"p": "urn:p"}, stream="public")
+        store.register_many([first], delivery=Delivery(endpoint="partner", once_per="/*/@k"))
+        file.write_text(lacking)
+        assert (store.register_many(file).refused, stored()) == ((), ("//p:a", "public", "partner", "/*/@k"))
+        file.write_text(cleared)
+        assert (store.register_many(file, delivery=Delivery()).refused, stored()) == ((), ("/p:a", None, None, None))

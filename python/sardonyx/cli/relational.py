@@ -147,7 +147,9 @@ def register(
     namespaces: dict[str, str],
     delay: timedelta | None,
 ) -> None:
-    """Register the subscriptions of files in STORE; existing ids are replaced.
+    """Register the subscriptions of files in STORE.
+
+    A row changes the subscription of its id. A field that the row lacks, such as stream, keeps its value.
 
     \b
     Examples:

@@ -147,6 +147,9 @@ class Store(Database):
         `delivery` holds their delivery options in the service. Raises `SettingsError` for a delay that is not positive,
         or longer than 36,500 days. A column such as `enabled` pauses and resumes subscriptions.
 
+        A row of a file or folder keeps the stored value of each field that it lacks, and without `delivery`, the
+        stored delivery options. Any other row replaces its subscription.
+
         >>> with Store() as store:
         ...     report = store.register_many([("1", "/a"), ("2", "/b[")])
         ...     len(store), [letter.subscription_id for letter in report.refused]
@@ -154,7 +157,7 @@ class Store(Database):
         """
         with self._updating_matching() as update:
             policy = RegistrationPolicy(judge, row_options=True, lookups=self.lookups, before_commit=update)
-            batches = read_batches(self, subscriptions, defaults)
+            batches = read_batches(self, subscriptions, defaults, keeps_delivery=delivery is None)
             report = Registration(self, policy, delivery, delay).run(batches, None, part_rows, on_progress)
         left_out = [warning for warning in report.warnings if type(warning) is LoggedWarning]
         doubtful = [warning for warning in report.warnings if not isinstance(warning, LoggedWarning)]

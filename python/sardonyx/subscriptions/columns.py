@@ -157,7 +157,7 @@ def from_fields(table: pa.Table, options: ReadOptions, locate: Callable[[int], s
     table = with_partition(table, options.partition)
     table = table.rename_columns(SUBSCRIPTIONS.field_names(table.column_names))
     rows = from_table(with_plain_languages(table), options.defaults, locate).table
-    if options.for_service:
+    if options.marks_lacking:
         lacking = pa.scalar(lacking_bits(table.column_names), LACKING.type)
         rows = rows.append_column(LACKING, pa.repeat(lacking, rows.num_rows))
     cells = {}

@@ -63,6 +63,13 @@ class ReadOptions:
     """The columns that the file's folders add to its rows."""
     switches: Switches = field(default_factory=Switches, compare=False)
     """Reads the switches of the file."""
+    for_store: bool = False
+    """Whether the rows change stored subscriptions. `for_service` implies it."""
+
+    @property
+    def marks_lacking(self) -> bool:
+        """Whether batches have the column `LACKING`."""
+        return self.for_store or self.for_service
 
     def note(self, text: str) -> None:
         """Pass a note to `on_note`."""

@@ -57,10 +57,10 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
                 continue
             lines.append(line)
             extras.append(extra)
-            if options.for_service:
+            if options.marks_lacking:
                 lacking_bits.append(tabular.lacking_bits(_fields_in(value)))
         table = tabular.apply_defaults(columns.with_plain_languages(tabular.table_of(accepted)), options.defaults)
-        if options.for_service:
+        if options.marks_lacking:
             table = table.append_column(tabular.LACKING, pa.array(lacking_bits, tabular.LACKING.type))
         given = {name for extra in extras if extra for name in extra}
         names = sorted(given.union(SERVICE_FIELDS) if options.for_service else filter(columns.is_control, given))

@@ -156,12 +156,14 @@ def read(
     defaults: Defaults | None = None,
     *,
     for_service: bool = False,
+    for_store: bool = False,
     on_note: Callable[[str], None] | None = None,
 ) -> Iterator[SubscriptionBatch]:
     """The subscriptions of a file or folder, for `Broker.register_many`; raises `SubscriptionFileError`.
 
-    With `for_service` the batches also have the fields that only the service uses, as text. `on_note` gets the
-    notes about ignored columns, sheets and files that are no likely mistake, and are therefore not warnings.
+    With `for_service` the batches also have the fields that only the service uses, as text. With that or
+    `for_store` they have the column `LACKING`. `on_note` gets the notes about ignored columns, sheets and files that
+    are no likely mistake, and are therefore not warnings.
 
     >>> import pathlib, tempfile
     >>> with tempfile.TemporaryDirectory() as folder:
@@ -180,7 +182,8 @@ def read(
         if reader is None:
             raise SubscriptionFileError(f"{path}: no reader for this suffix; known are {KNOWN} and folders")
         within = "" if file == path else file.relative_to(path).as_posix()
-        options = ReadOptions(defaults, within, for_service, on_note=on_note, partition=partition_for(path, file))
+        partition = partition_for(path, file)
+        options = ReadOptions(defaults, within, for_service, on_note=on_note, partition=partition, for_store=for_store)
         yield from read_file(reader, file, options)
     unrelated = {file: left_out.pop(file) for file in list(left_out) if _is_unrelated(file)}
     if on_note is not None:
