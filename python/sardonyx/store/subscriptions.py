@@ -39,7 +39,7 @@ from sardonyx.store.reference_data import admission
 from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.refusals import careful_mode
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
-from sardonyx.store.status import IS_IN_FORCE, IS_PAUSED, PAUSED, STATUS, Status
+from sardonyx.store.status import IS_IN_FORCE, IS_PAUSED, IS_SUSPENDED, PAUSED, STATUS, Status
 from sardonyx.store.stopped_matches import removal_statements
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
@@ -75,6 +75,7 @@ _AREA_WARNINGS = {
 _RESTARTED = "it replaces a different join, so the documents published before no longer join"
 _NO_REPLAY = "the join starts empty: the database role lacks the privileges to ask for a replay of stored documents"
 _STAYS_PAUSED = "it is paused, and matches nothing until it is resumed"
+_WAS_SUSPENDED = "it was suspended, and the documents since then were not matched with it"
 _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
 
@@ -186,6 +187,7 @@ class Registration:
         self._cautions = Cautions()
         self._restarted: list[str] = []
         self._paused: list[str] = []
+        self._unsuspended: list[str] = []
         self._refused_off: set[str] = set()
         """The ids of the refused rows that are switched off, until their subscriptions are paused."""
         self._orphaned: list[str] = []
@@ -225,7 +227,8 @@ class Registration:
                 versions = [self._write_part(part) for part in reader] if part_rows else []
                 version = versions[-1] if versions else self._write(reader)
         self._warnings += (*self._cautions.warnings(), *_summary(self._orphaned))
-        for names, said in ((self._restarted, _RESTARTED), (self._paused, _STAYS_PAUSED)):
+        notes = ((self._restarted, _RESTARTED), (self._paused, _STAYS_PAUSED), (self._unsuspended, _WAS_SUSPENDED))
+        for names, said in notes:
             if names:
                 self._warnings.append(said if total == 1 else caution(min(names), said, others=len(names) - 1))
         for stream, first in self._streams.items():
@@ -253,7 +256,8 @@ class Registration:
     def _validate(self, given: SubscriptionBatch) -> pa.Table:
         """The rows that are valid by themselves, the last of each id, as `_STAGED`."""
         batch = tabular.from_table(given.table, None, given.locate)
-        as_given = table = self._with_options(batch.table, given.table)
+        as_given = self._with_options(batch.table, given.table)
+        table = as_given
         if _is_import(table):
             with self._database.reading() as connection:
                 table = self._with_kept(connection, table, FIELDS[2:])
@@ -293,7 +297,7 @@ class Registration:
         return Holdings(self._database).owners(ids) if tenant is None else dict.fromkeys(ids, tenant.tenant_id)
 
     def _with_options(self, fields: pa.Table, given: pa.Table) -> pa.Table:
-        """The rows with their own options."""
+        """The rows with the options and the status that the input gives them."""
         columns: dict[str, Any] = {name: fields[name] for name in FIELDS}
         for name, type_ in ((each.name, each.type) for each in (*OPTIONS, *STATUS, OMITTED)):
             is_given = self._policy.row_options and name in given.column_names
@@ -459,13 +463,15 @@ class Registration:
             paused_on_request: set[str | None] = set()
             for part in parts:
                 table, faults = self._merged(connection, pa.Table.from_batches([part]))
-                if self._policy.follower is not None:  # before any refusal is noted, since it may repeat all this
+                if self._policy.follower is not None:  # before any refusal is noted, since the write may be repeated
                     self._policy.follower.prepare(connection, self._moves(connection, table))
                 table = self._without_refused(table, faults)
                 for check in checks:
                     table = self._without_refused(table, dict(check(connection, table)))
                 ids = table["subscription_id"]
                 orphans.note(ids.to_pylist(), ids.filter(pc.equal(table["language"], "xscl")).to_pylist())
+                if _is_import(table):
+                    self._unsuspended += map(shown, _resumed_from_suspension(connection, table))
                 _note_pauses(connection, table, self._status.at)
                 restarted, lacks_replay = _upsert(connection, incoming, table, version, self._options, self._policy)
                 if lacks_replay and _NO_REPLAY not in self._warnings:
@@ -504,7 +510,7 @@ class Registration:
         return table.filter([row not in errors for row in range(table.num_rows)]) if errors else table
 
     def _merged(self, connection: sa.Connection, staged: pa.Table) -> tuple[pa.Table, dict[int, SardonyxError]]:
-        """Staged rows as they are to be stored, and the errors of those that an edit has made invalid meanwhile."""
+        """Staged rows as they are to be stored, and the errors of the rows that another edit has made invalid."""
         if not _is_import(staged):
             return self._qualified(self._complete(staged)), {}
         kept = [name for name in KEPT if self._options.get(name) is None]
@@ -517,7 +523,7 @@ class Registration:
         return self._qualified(table), faults
 
     def _with_kept(self, connection: sa.Connection, table: pa.Table, fields: Sequence[str]) -> pa.Table:
-        """Imported rows with the stored values of those of some fields that they omit, and with `_SEEN`."""
+        """Imported rows with `_SEEN`, and with the stored value of each of the `fields` that a row omits."""
         scope = self._policy.scope
         ids = table["subscription_id"].to_pylist()
         names = list({scope.stored(name) for name in ids if name and is_storable(name)})
@@ -582,12 +588,19 @@ def _is_import(table: pa.Table) -> bool:
     return bool(table[OMITTED.name].null_count < table.num_rows)
 
 
+def _resumed_from_suspension(connection: sa.Connection, table: pa.Table) -> set[str]:
+    """The suspended subscriptions that will be matched again once these rows are written."""
+    suspended = set(connection.scalars(sa.select(_subscription.subscription_id).where(IS_SUSPENDED)))
+    is_on = pc.invert(pc.fill_null(table["paused"], False))
+    return suspended and suspended.intersection(table["subscription_id"].filter(is_on).to_pylist())
+
+
 def _with_column(table: pa.Table, name: str, column: Any) -> pa.Table:
     return table.set_column(table.column_names.index(name), name, column)
 
 
 def _stored(connection: sa.Connection, ids: Sequence[str], fields: Iterable[str]) -> Iterator[Sequence[Any]]:
-    """The id and these fields of those of the subscriptions that exist."""
+    """The id and some fields of each of these subscriptions that exists."""
     key = _subscription.subscription_id
     query = sa.select(key, *(_subscription[name] for name in fields)).where(key.in_(sa.bindparam("ids")))
     for start in range(0, len(ids), 1000):

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from sardonyx.service.accounts import moving
+from sardonyx.store import suspension
 from sardonyx.store.service.delivery.redirecting import redirect
 from tests.service.channels.conftest import mailbox as mailbox
 from tests.service.tenants.conftest import JOIN, User, on_both
@@ -79,6 +80,17 @@ def test_a_refused_row_that_is_off_pauses_only_a_subscription_of_its_account(sit
     assert user.load(rows)["refused_count"] == 3
     user.cannot_subscribe("/a[", "edited", paused=True)
     assert sorted(operator.publish("shop", "d", "<a/>")["subscriptions"]) == ["@acme:edited", *sorted([*faults, "edited"])]
+
+
+def test_an_import_says_that_it_ends_a_suspension(site):
+    user = site.start()
+    rows = [{"id": name, "query": "/a"} for name in ("costly", "cheap")]
+    user.load(rows)
+    with site.service.store.writing() as connection:
+        suspension.suspend(connection, {"costly": "it costs too much"}, site.service.clock.now(), None)
+    (warning,) = user.load(rows)["warnings"]
+    assert ("costly" in warning, "it was suspended" in warning, user.suspended()) == (True, True, {})
+    assert user.load(rows)["warnings"] == []
 
 
 def test_an_export_keeps_pauses_and_names(site):
