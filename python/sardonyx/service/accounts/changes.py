@@ -1,4 +1,4 @@
-"""What an edit can make of a subscription; `Account.edit` applies it."""
+"""The changes of a subscription that `Account.edit` applies."""
 
 from __future__ import annotations
 

@@ -103,7 +103,8 @@ async def _put(
 ) -> tuple[EndpointState, bool]:
     """The endpoint as it is now, and whether it was a webhook before."""
     owner: str | None = options.get("owner")
-    name, stored_owner = account.scope.stored(endpoint_id), account.scope.stored(owner)
+    name = account.scope.stored(endpoint_id)
+    stored_owner = account.scope.stored(owner)
 
     def plan() -> tuple[dict[str, Any], Any]:
         known = {row.endpoint_id: row for row in endpoints.named(account.store, filter(None, (name, stored_owner)))}

@@ -43,7 +43,8 @@ class Mover:
         """Run a transaction, and repeat it with the workers stopped that it needs."""
         self._stopped = set()
         while True:
-            self._moves = self._backlogged = {}
+            self._moves = {}
+            self._backlogged = {}
             try:
                 result = self._stages.delivery.while_stopped(sorted(self._stopped), transaction)
             except _WorkerRunsError as error:
@@ -65,7 +66,7 @@ class Mover:
         redirect(connection, self._backlogged)
 
     def finish(self) -> None:
-        """On PostgreSQL, move what a publishing transaction has logged beside the edit."""
+        """On PostgreSQL, move the notifications that a publishing transaction has logged beside the edit."""
         if self._stages.settings.is_postgresql:
             for part in batched(list(self._committed.items()), _PART_ROWS, strict=False):
                 self.run(partial(self._move_again, dict(part)))

@@ -113,7 +113,7 @@ class SubscriptionFields(Draft, Wishes):
     paused: bool | None = Field(default=None, description="Whether it is paused. If it is left out, it stays.")
 
     def definition(self, subscription_id: str, stored: StoredSubscription | None) -> Definition:
-        """What to register in place of the `stored` subscription."""
+        """The definition to register in place of the `stored` subscription."""
         fields = self if stored is None else self.model_copy(update=self._kept_values(stored))
         is_named = "display_name" in self.model_fields_set
         status = Status((self.display_name or "").strip() if is_named else None, self.paused)

@@ -272,7 +272,7 @@ class Trial:
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
 
     def _checked(self, fields: Fields, stored: StoredSubscription | None) -> Definition:
-        """What to register in place of the `stored` subscription."""
+        """The definition to register in place of the `stored` subscription."""
         name = fields.subscription_id.strip()
         if name != fields.changes and stored is not None:
             raise InvalidFieldError(

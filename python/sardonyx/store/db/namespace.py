@@ -11,7 +11,7 @@ from sardonyx.errors import SettingsError
 __all__ = ["DEFAULT_SCHEMA", "Lock", "Namespace", "check_schema_name", "identifier", "literal"]
 
 DEFAULT_SCHEMA = "sardonyx"
-"""Where a new store goes."""
+"""The schema of a new store."""
 _MAX_SCHEMA_BYTES = 63 - len(".notification")
 """The channel is named after the schema, and PostgreSQL's identifiers have at most 63 bytes."""
 

@@ -117,7 +117,7 @@ def locate(engine: sa.Engine, schema: str | None) -> Namespace:
 
 
 def _found_schema(stores: Sequence[str], path: Sequence[str]) -> str:
-    """The first store of the search path, else the one in a default schema. Any other may be another program's."""
+    """The first store of the search path, else the store in a default schema. Others may be another program's."""
     if on_path := [name for name in path if name in stores]:
         return on_path[0]
     usual = [name for name in (DEFAULT_SCHEMA, "public") if name in stores]
