@@ -26,7 +26,9 @@ __all__ = ["read_batches"]
 _DELIVERY_BITS = sum(KEPT[name] for name in OPTIONS.names if name != "delay_seconds")
 
 
-def read_batches(database: Database, subscriptions: Any, defaults: Defaults | None, *, keeps_delivery: bool) -> LazyBatches:
+def read_batches(
+    database: Database, subscriptions: Any, defaults: Defaults | None, *, keeps_delivery: bool
+) -> LazyBatches:
     """As `batches_of`. The rows of files keep the stored fields that they lack, and perhaps the delivery options.
 
     Reading raises `SubscriptionFileError` for a text file that would replace stored queries.

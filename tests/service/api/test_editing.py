@@ -69,7 +69,8 @@ def test_a_pause_lasts_until_it_is_resumed(site):
 def test_a_refused_row_that_is_off_pauses_only_a_subscription_of_its_account(site):
     operator = site.start()
     user = site.tenant("acme")
-    writer = User(site, operator.ok("POST", "/v1/keys", {"name": "writer", "scopes": ["read", "subscribe"]})["key"])
+    key = {"name": "writer", "scopes": ["read", "subscribe"], "tenant": None}
+    writer = User(site, operator.ok("POST", "/v1/keys", key)["key"])
     faults = {"query": {"query": "/a["}, "cell": {"delay_seconds": "soon"}, "endpoint": {"endpoint": "none"}}
     for name in (*faults, "edited"):
         user.subscribe(name, "/a")
@@ -79,7 +80,10 @@ def test_a_refused_row_that_is_off_pauses_only_a_subscription_of_its_account(sit
     assert user.get("/v1/subscriptions?paused=true") == []
     assert user.load(rows)["refused_count"] == 3
     user.cannot_subscribe("/a[", "edited", paused=True)
-    assert sorted(operator.publish("shop", "d", "<a/>")["subscriptions"]) == ["@acme:edited", *sorted([*faults, "edited"])]
+    assert sorted(operator.publish("shop", "d", "<a/>")["subscriptions"]) == [
+        "@acme:edited",
+        *sorted([*faults, "edited"]),
+    ]
 
 
 def test_an_import_says_that_it_ends_a_suspension(site):

@@ -112,7 +112,7 @@ def test_routes_and_pages_show_what_is_pending_and_explain_it(site, is_tenant):
     assert "deadlines" not in user.get("/v1/subscriptions/plain")
     nothing = {**state, "open": 0, "next_due": None, "pending": []}
     assert site.tenant("other").get("/v1/deadlines") == nothing
-    reader = User(site, operator.ok("POST", "/v1/keys", {"name": "reader", "scopes": ["read"]})["key"])
+    reader = User(site, operator.ok("POST", "/v1/keys", {"name": "r", "scopes": ["read"], "tenant": None})["key"])
     assert reader.get("/v1/deadlines") == (nothing if is_tenant else {**state, "pending": []})
     assert operator.get("/v1/deadlines") == {**state, "pending": []}
     assert [each["kind"] for each in user.get("/v1/notifications?subscription_id=watch")] == ["absence"]
