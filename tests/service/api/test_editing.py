@@ -7,9 +7,10 @@ import time
 import pytest
 
 from sardonyx.service.accounts import moving
+from sardonyx.store import suspension
 from sardonyx.store.service.delivery.redirecting import redirect
 from tests.service.channels.conftest import mailbox as mailbox
-from tests.service.tenants.conftest import JOIN, on_both
+from tests.service.tenants.conftest import JOIN, User, on_both
 from tests.service.tenants.conftest import only_settle as only_settle
 from tests.service.tenants.conftest import site as site
 from tests.service.tenants.visitor import Visitor, text_of
@@ -62,6 +63,38 @@ def test_a_pause_lasts_until_it_is_resumed(site):
     for path in ("/v1/subscriptions/none/pause", "/v1/subscriptions/none/resume"):
         user.refused(404, "POST", path)
     user.refused(404, "PATCH", "/v1/subscriptions/none", {"paused": True})
+
+
+@on_both
+def test_a_refused_row_that_is_off_pauses_only_a_subscription_of_its_account(site):
+    operator = site.start()
+    user = site.tenant("acme")
+    key = {"name": "writer", "scopes": ["read", "subscribe"], "tenant": None}
+    writer = User(site, operator.ok("POST", "/v1/keys", key)["key"])
+    faults = {"query": {"query": "/a["}, "cell": {"delay_seconds": "soon"}, "endpoint": {"endpoint": "none"}}
+    for name in (*faults, "edited"):
+        user.subscribe(name, "/a")
+        operator.subscribe(name, "/a")
+    rows = [{"id": name, "query": "/a", "enabled": False, **fields} for name, fields in faults.items()]
+    assert writer.load([row | {"id": f"@acme:{row['id']}"} for row in rows])["refused_count"] == 3
+    assert user.get("/v1/subscriptions?paused=true") == []
+    assert user.load(rows)["refused_count"] == 3
+    user.cannot_subscribe("/a[", "edited", paused=True)
+    assert sorted(operator.publish("shop", "d", "<a/>")["subscriptions"]) == [
+        "@acme:edited",
+        *sorted([*faults, "edited"]),
+    ]
+
+
+def test_an_import_says_that_it_ends_a_suspension(site):
+    user = site.start()
+    rows = [{"id": name, "query": "/a"} for name in ("costly", "cheap")]
+    user.load(rows)
+    with site.service.store.writing() as connection:
+        suspension.suspend(connection, {"costly": "it costs too much"}, site.service.clock.now(), None)
+    (warning,) = user.load(rows)["warnings"]
+    assert ("costly" in warning, "it was suspended" in warning, user.suspended()) == (True, True, {})
+    assert user.load(rows)["warnings"] == []
 
 
 def test_an_export_keeps_pauses_and_names(site):
@@ -161,10 +194,35 @@ def test_a_put_keeps_the_stream_and_the_endpoint_that_it_omits(site):
     user = site.start()
     add_paused(user, "partner")
     assert put(query="/a", stream="public", endpoint="partner", once_per="/a/@k") == ["public", "partner", "/a/@k"]
-    assert put(query="//a") == ["public", "partner", None]
+    assert put(query="//a") == ["public", "partner", "/a/@k"]
     assert user.publish("internal", "secret", "<a/>")["subscriptions"] == []
-    assert put(query="//a", endpoint=None) == ["public", None, None]
+    assert put(query="//a", endpoint=None, once_per=None) == ["public", None, None]
     assert put(query="//a", stream=None) == [None, None, None]
+
+
+@pytest.mark.usefixtures("only_settle")
+def test_a_put_keeps_the_options_that_withhold_notifications(site):
+    user = site.start(streams={"alerts": {"profile": "cap"}})
+    options = {"area": {"type": "Point", "coordinates": [9.5, 47.5]}, "once_per": "/*/@k", "once_per_seconds": 60}
+    options |= {"delay_seconds": 3600, "expect_every_seconds": 7200}
+    user.subscribe("s", "/cap:alert", stream="alerts", **options)
+    user.subscribe("s", "//cap:info")
+    assert user.get("/v1/subscriptions/s").items() >= options.items()
+    user.subscribe("s", "//cap:info", area=None, once_per=None)
+    cleared = dict.fromkeys(("area", "once_per", "once_per_seconds"))
+    assert user.get("/v1/subscriptions/s").items() >= (options | cleared).items()
+
+
+@pytest.mark.usefixtures("only_settle")
+def test_a_form_that_changes_a_removed_subscription_does_not_bring_it_back(site):
+    user = site.start()
+    user.subscribe("s", "/a")
+    user.ok("DELETE", "/v1/subscriptions/s")
+    visitor = Visitor(site, user.key)
+    form = {"query": "//a", "changes": "s", "do": "save"}
+    assert "no such subscription" in text_of(visitor.post("/try", subscription_id="s", **form))
+    visitor.post("/try", subscription_id="copy", **form)
+    assert [each["subscription_id"] for each in user.get("/v1/subscriptions")] == ["copy"]
 
 
 @pytest.mark.usefixtures("only_settle")
