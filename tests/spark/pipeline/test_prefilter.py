@@ -349,7 +349,8 @@ def test_the_prefilter_and_streams_follow_a_pause(selection: Selection) -> None:
         return selection.wanted("<a/>"), stream.build(BrokerSettings(), None).broker.match("<a/>")
 
     assert matched() == (["<a/>"], ["a"])
-    pause(store, "a", datetime.now(UTC))
+    with store.writing() as connection:
+        pause(connection, "a", datetime.now(UTC))
     assert matched() == ([], [])
     assert "it is paused" in store.register_many([("a", "//a")]).warnings[0]
     assert matched() == ([], [])
