@@ -112,6 +112,32 @@ def test_the_select_of_a_join(parts, payload):
     assert ([each.result for each in report], len(report.dead_letters)) == (results, 1 - len(results))
 
 
+@pytest.mark.parametrize(
+    ("query", "payload", "result"),
+    [
+        ("/o/* except //card", PLAIN, None),
+        ("<o>{/o/(@* | *) except //card}</o>", PLAIN, None),
+        ("for $o in /* return <o>{$o/* except $o/pay}</o>", IN_SHOP, None),
+        ("/o/(* except .//card)", "<o><item/><card>4111</card></o>", "<item/>"),
+        ("/o/(* except card)", "<o><card/><gift><card/></gift></o>", "<gift><card/></gift>"),
+        ("count(/o/* except //card)", PLAIN, "2"),
+        ("//s except //s//s", "<s><s/></s>", "<s><s/></s>"),
+    ],
+)
+def test_except_gives_no_child_that_holds_a_node_which_it_names(query, payload, result):
+    for strategy in engine.STRATEGIES:
+        report = published(query, payload, strategy)
+        assert [each.result for each in report] == ([result] if result else [])
+        assert ["use sx:without" in letter.message for letter in report.dead_letters] == ([] if result else [True])
+
+
+def test_a_filter_may_have_any_except():
+    broker = Broker()
+    broker.register_many([("new", "/o except //card", "xpath3")])
+    broker.register_many([("stored", "/o except //card", "xpath3")], stored=True)
+    assert broker.match(PLAIN) == ["new", "stored"]
+
+
 def test_parts_that_grow_with_each_variable_are_refused():
     variables = "".join(f"let $v{n + 1} := ($v{n}, $v{n}, $v{n}) " for n in range(14))
     with pytest.raises(errors.SubscriptionError, match="too many `let` variables"):

@@ -95,6 +95,7 @@ class Stages:
         self.metrics: Metrics = Metrics(Queries(store), streams, lambda: population.broker, self.log.stalls)
         self.metrics.watch(lambda: self.supervisor.runners)
         self.facts = FactsReader(store, self.tenants, population)
+        store._has_stated_ids = self.facts.has_known_format
         self.channels.context.identity = self.identity
         self.channels.context.facts_of = self.facts.facts_of
         self.channels.context.pair_of = self.facts.pair_of

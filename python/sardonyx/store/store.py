@@ -101,6 +101,8 @@ class Store(Database):
     ) -> None:
         self.lookups, self._losses = Lookups(), LossLog(is_on=True)
         self._with_lookups: StoredLookups | None = None
+        self._has_stated_ids: Callable[[str | None], bool] = lambda _: False
+        """Whether the documents of a stream give their ids themselves. The service sets it."""
         super().__init__(url, schema=schema, precheck=precheck, notification_ids=notification_ids)
         self._log_pages = LogPages(self)
         try:

@@ -158,7 +158,7 @@ def test_results_gaps_tests_and_documents_without_a_profile(opened, settings, li
     asyncio.run(run())
     assert [(each["title"], each["message"].partition("\n")[0][:37]) for each in listener.taken] == [
         ("Test from Sardonyx", "Notifications will arrive here."),
-        ("storms: a", "advice: Stay inside."),
+        ("storms", "advice: Stay inside."),
         ("orders: o7", "item: Tea"),
         ("Notifications were lost", "Too many notifications were waiting, "),
     ]

@@ -284,10 +284,11 @@ def test_the_first_failure_of_a_webhook_and_its_recovery_are_logged(opened, capl
                 clock.move(timedelta(seconds=5))
                 await soon(lambda: service.endpoint("e").waiting == 0)
 
+    caplog.set_level("INFO", "sardonyx")
     asyncio.run(run())
-    failure, recovery = warnings(caplog)
+    (failure,) = warnings(caplog)
     assert failure.startswith("the endpoint e fails, and is retried: HTTP 503")
-    assert recovery == "the endpoint e works again"
+    assert caplog.messages.count("the endpoint e works again") == 1
 
 
 def test_endpoints_that_fail_together_are_logged_a_few_at_a_time(opened, caplog, monkeypatch):

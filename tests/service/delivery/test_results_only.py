@@ -94,6 +94,28 @@ def test_a_mail_its_links_and_a_feed(site, mailbox, count, with_document):
     assert not re.search(f"{CARD}|/documents/", feed)
 
 
+def test_an_id_that_the_document_states_is_hidden_too(opened):
+    async def run():
+        async with opened(streams={"cap": {"profile": "cap"}}) as service, receiving() as hook:
+            await endpoints.put(service, "hook", hook.url)
+            await asyncio.to_thread(
+                service.register, Subscription("kind", "//*:msgType", "xquery"), Delivery(endpoint="hook")
+            )
+            await service.publish_many([Document(name, alert(CARD), name) for name in ("cap", "plain")])
+            await soon(lambda: len(hook.taken) == 2)
+            return [each["document_id"] for each in hook.taken]
+
+    hidden, given = asyncio.run(run())
+    assert (bool(re.fullmatch("[0-9a-f]{32}", hidden)), given) == (True, "plain")
+
+
+def test_a_put_that_omits_the_language_keeps_a_transformation(site):
+    owner = site.start(SimulatedClock())
+    owner.subscribe("total", "/o/total", language="xquery")
+    owner.ok("PUT", "/v1/subscriptions/total", {"query": "/o/sum"})
+    assert owner.get("/v1/subscriptions/total")["language"] == "xquery"
+
+
 def test_a_cancellation_and_an_exercise_keep_their_labels(site, mailbox):
     owner = site.start(SimulatedClock(), channels={"mail": {"url": mailbox.url()}}, streams={"cap": {"profile": "cap"}})
     owner.ok("PUT", "/v1/endpoints/ana", {"channel": "mail", "recipient": "ana@example.org"})
@@ -103,4 +125,4 @@ def test_a_cancellation_and_an_exercise_keep_their_labels(site, mailbox):
         site.operator.publish("cap", name, payload)
         until(lambda count=count: len(mailbox.mails) == count)
     subjects = [mail["Subject"].removeprefix("Expired: ") for mail in mailbox.mails]
-    assert subjects == ["kinds: a", "Cancelled: kinds: c", "Exercise: kinds: e"]
+    assert subjects == ["kinds", "Cancelled: kinds", "Exercise: kinds"]

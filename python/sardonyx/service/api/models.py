@@ -124,6 +124,8 @@ class SubscriptionFields(Draft, Wishes):
         omitted = self._lasting_fields() - self.model_fields_set
         if self.once_per is None and "once_per" in self.model_fields_set:
             omitted.discard("once_per_seconds")
+        if stored.subscription.language == "xquery" and "language" not in self.model_fields_set:
+            omitted.add("language")  # as a filter, the query would deliver whole documents
         kept = {name: getattr(stored.subscription if name in Draft.model_fields else stored, name) for name in omitted}
         return kept | {"area": json.loads(kept["area"])} if kept.get("area") else kept
 

@@ -167,12 +167,16 @@ def router(service: Service) -> APIRouter:
         async def read_part(last: int | None, limit: int, most_bytes: int) -> Page:
             return await run_in_threadpool(newest, before=last or after_first, limit=limit, most_bytes=most_bytes)
 
+        def has_stated_ids(stream: str | None) -> bool:
+            return account.stages.facts.has_known_format(stream and account.scope.stored_stream(stream))
+
         async def parts() -> AsyncGenerator[Part]:
             texts = [head]
             async with aclosing(in_parts(account.buffer, read_part, feed.ENTRIES)) as pages:
                 async for page in pages:
                     async with turn(request, account.document_size, *(each.document for each in page.notifications)):
-                        texts += await run_in_threadpool(feed.entries, account, page.results_only(), base)
+                        shown = page.results_only(has_stated_ids)
+                        texts += await run_in_threadpool(feed.entries, account, shown, base)
                     yield (texts, False) if page.next_bytes else ([*texts, feed.END], True)
                     texts = []
 

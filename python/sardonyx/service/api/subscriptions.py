@@ -49,6 +49,7 @@ def router() -> APIRouter:
         An edited join starts from the stored documents of its window, and so does a new join that looks back.
 
         If `stream` or a delivery option, such as `endpoint` or `area`, is left out, it keeps its value; null clears it.
+        A transformation also keeps its `language`.
         A new `endpoint` also gets the notifications that have not reached the former one.
         """
         change = partial(fields.definition, subscription_id)

@@ -36,7 +36,7 @@ def read(
             return
         most_bytes = max(_BYTES, page.next_bytes)
         with_document = not page.chosen or any(row.with_document for row in endpoints.named(store, [endpoint_id]))
-        for each in page.notifications if with_document else page.results_only():
+        for each in page.notifications if with_document else page.results_only(store._has_stated_ids):
             after = each.number
             if after not in first:
                 yield without_prefix(each, prefix_in(endpoint_id))

@@ -106,6 +106,14 @@ class FactsReader:
                     return passage_in_fields(profile, payload, searches)
         return ""
 
+    def has_known_format(self, stream: str | None) -> bool:
+        """Whether a stream has a profile or feeds, which read the ids of its documents. It does not block."""
+        return self._population.profile(stream) is not None or self._has_feeds(stream)
+
+    def _has_feeds(self, stream: str | None) -> bool:
+        sources = self._tenants.settings.stream(stream).sources
+        return stream in self._population.streams_for_feeds or any(each.connector == "feed" for each in sources)
+
     def _document_of(
         self, tenant: str | None, notification: StoredNotification
     ) -> tuple[Queries, Profile | None, bytes] | None:
@@ -118,10 +126,7 @@ class FactsReader:
         queries = Queries(self._store, scope=owner.scope)
         is_shared = owner.scope.tenant is None or notification.stream in owner.scope.tenant.streams
         profile = self._population.profile(notification.stream) if is_shared else None
-        has_feeds = notification.stream in self._population.streams_for_feeds or any(
-            each.connector == "feed" for each in self._tenants.settings.stream(notification.stream).sources
-        )
-        is_unknown = profile is None and not has_feeds
+        is_unknown = profile is None and not self._has_feeds(notification.stream)
         if is_unknown and (
             self._is_chosen(tenant, notification) or queries.document_size(notification.document) > _RECOGNISED_BYTES
         ):

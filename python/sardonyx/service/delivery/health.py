@@ -43,7 +43,7 @@ class Health:
         """Note a delivery."""
         if endpoint_id in self._failing:
             self._failing.remove(endpoint_id)
-            _log.warning("the endpoint %s works again", endpoint_id)
+            _log.info("the endpoint %s works again", endpoint_id)
 
     def forget(self, endpoint_id: str) -> None:
         """Note that an endpoint was removed."""

@@ -62,7 +62,8 @@ class Entry:
         """`prefix` is that of the tenant who reads it, and `size` what it counts in a `Buffer`. See `Page.chosen`."""
         self.size, self.timestamp = size, timestamp
         self._is_chosen = is_chosen
-        self._hides_document = False
+        self._hidden: StoredNotification | None = None
+        """The notification without its document, if its reader gets it so."""
         self.notification = notification
         self.number = notification.number
         self._prefix = prefix
@@ -70,16 +71,16 @@ class Entry:
     @cached_property
     def shown(self) -> StoredNotification:
         """The notification with its ids as its reader writes them."""
-        notification = without_document(self.notification) if self._hides_document else self.notification
-        return without_prefix(notification, self._prefix)
+        return without_prefix(self._hidden or self.notification, self._prefix)
 
-    def read_by(self, prefix: str, with_document: bool) -> Entry:
+    def read_by(self, prefix: str, with_document: bool, store: Store) -> Entry:
         """The entry for the tenant of a prefix, or else for the operator. A chosen result needs `with_document`."""
         hides_document = self._is_chosen and not with_document
         if not (prefix or hides_document):
             return self
         entry = Entry(self.notification, prefix, self.size, None if hides_document else self.timestamp)
-        entry._hides_document = hides_document
+        if hides_document:
+            entry._hidden = without_document(self.notification, store._has_stated_ids)
         return entry
 
     @cached_property
@@ -206,7 +207,7 @@ class Follower:
                 self._queued.resize(self._queued.size - self._taken.size)
             if found:
                 self.position = found[-1].number
-                return [entry.read_by(self._prefix, self.with_document) for entry in found]
+                return list(map(self._as_read, found))
             if self._is_behind or self._inbox:
                 # That came while the store was read.
                 continue
@@ -217,6 +218,9 @@ class Follower:
                 self.on_news(news.set)
                 await news.wait()
         return []
+
+    def _as_read(self, entry: Entry) -> Entry:
+        return entry.read_by(self._prefix, self.with_document, self._log._store)
 
     async def _page(self, after: int, limit: int, most_bytes: int) -> Page:
         return await self._log.read(after, limit, self._key, most_bytes, all_payloads=self.needs_documents)
@@ -265,7 +269,7 @@ class Follower:
                 return None
             self._taken.resize(size)
             page = await self._page(before, 1, page.next_bytes)
-        return next((entry.read_by(self._prefix, self.with_document) for entry in _entries(page)), None)
+        return next(map(self._as_read, _entries(page)), None)
 
     def close(self) -> None:
         """Stop following."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 import sqlalchemy as sa
@@ -12,7 +13,9 @@ from sardonyx.store import tables
 from sardonyx.store.contents import select_among
 from sardonyx.store.records import StoredNotification
 
-__all__ = ["chosen_among", "without_document"]
+__all__ = ["StreamTest", "chosen_among", "without_document"]
+
+StreamTest = Callable[[str | None], bool]
 
 _DEFAULT_RESULT = "<result"
 _CONSTRUCTOR = re.compile(r"\bSELECT\s*[<(]", re.IGNORECASE)
@@ -33,7 +36,13 @@ def chosen_among(connection: sa.Connection, notifications: Sequence[StoredNotifi
     return {each.number for each in results} - default
 
 
-def without_document(notification: StoredNotification) -> StoredNotification:
-    """A notification without its document's content and number, and without the summary, which quotes a join's keys."""
+def without_document(notification: StoredNotification, has_stated_ids: StreamTest) -> StoredNotification:
+    """A notification without its document's content and number, and without the summary, which quotes a join's keys.
+
+    In a stream that `has_stated_ids`, the id is a part of the document too, such as an account number or a link.
+    """
     details = notification.details and replace(notification.details, summary=None, document=None)
-    return replace(notification, document=None, payload=None, details=details)
+    document_id = notification.document_id
+    if has_stated_ids(notification.stream):
+        document_id = hashlib.blake2b(document_id.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
+    return replace(notification, document=None, document_id=document_id, payload=None, details=details)

@@ -19,7 +19,7 @@ from sardonyx.store.contents import select_among
 from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.details import Details
 from sardonyx.store.joins.included_samples import number_in
-from sardonyx.store.reading.chosen_results import chosen_among, without_document
+from sardonyx.store.reading.chosen_results import StreamTest, chosen_among, without_document
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.sizes import bytes_of
@@ -95,9 +95,12 @@ class Page:
     chosen: set[int] = field(default_factory=set)
     """The numbers of the notifications whose query has chosen all that a recipient may see."""
 
-    def results_only(self) -> list[StoredNotification]:
+    def results_only(self, has_stated_ids: StreamTest) -> list[StoredNotification]:
         """The notifications, without the documents of the `chosen` ones."""
-        return [without_document(each) if each.number in self.chosen else each for each in self.notifications]
+        return [
+            without_document(each, has_stated_ids) if each.number in self.chosen else each
+            for each in self.notifications
+        ]
 
 
 @dataclass(slots=True)

@@ -88,6 +88,8 @@ impl<'e> Writer<'e> {
     }
 
     fn expr(&mut self, expr: &'e Expr) -> String {
+        // The parser adds the guards of redactions again.
+        let expr = expr.guarded_except().unwrap_or(expr);
         match expr {
             Expr::Literal(Literal::String(text)) => quoted(text),
             Expr::Literal(Literal::Integer(number)) => number.to_string(),
@@ -138,7 +140,6 @@ impl<'e> Writer<'e> {
             }
             Expr::Path(path) => self.path(path),
             Expr::Filter(primary, predicates) => self.operand(primary) + &self.predicates(predicates),
-            // The parser adds the guard again.
             Expr::Call(Function::Without, arguments) => format!("sx:without({})", self.list(&arguments[..2])),
             Expr::Call(function, arguments) => format!("{}({})", function.name(), self.list(arguments)),
             Expr::Element(element) => self.element(element),

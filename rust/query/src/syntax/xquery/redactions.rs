@@ -3,12 +3,14 @@
 //! Each call of `sx:without` gets a *guard* as a hidden third argument: its parts once more, with names that match in
 //! every namespace, and with the other starts that a path may have been meant to have. The call fails if the guard
 //! selects a node that stays in the copy. The parser adds the guards, so that no way to run a query can lack them.
+//!
+//! A result such as `* except .//card` is guarded too: a hidden `if` fails where a child that stays has such a node.
 
-use super::ast::{Axis, Clause, Expr, Function, Literal, Name, NodeTest, Path, SetOp, Slot, Step};
+use super::ast::{Axis, Clause, Expr, Function, Literal, Name, NodeTest, Part, Path, SetOp, Slot, Step};
 use super::declared::at_document;
 use super::error::XQueryErrorKind;
 use super::except::find_ineffective;
-use super::parser::{Parsed, Parser};
+use super::parser::{Dialect, Parsed, Parser};
 use super::paths::any_descendant;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,19 +25,27 @@ const TOO_LARGE: &str =
 const INEFFECTIVE_EXCEPT: &str =
     "the query is refused, because its `except` leaves the named nodes in the result; use sx:without to remove them";
 
+const NESTED_IN_EXCEPT: &str = "`except` would leave a node that it names in the result, since that node is inside \
+    a kept child or in another namespace; use sx:without to remove it";
+
 impl Parser<'_> {
     /// Adds the guards to a whole query. A stored query that would leak in another way fails instead of giving results.
     pub(super) fn guard_redactions(&mut self, body: &mut Expr) -> Parsed<()> {
-        if self.limits.is_stored && self.text.contains("except") && find_ineffective(body).is_some() {
+        if self.dialect != Dialect::XQuery {
+            return Ok(());
+        }
+        let has_except = self.text.contains("except");
+        let is_ineffective = has_except && find_ineffective(body).is_some();
+        if is_ineffective && self.limits.is_stored {
             fail_instead(body, INEFFECTIVE_EXCEPT);
-        } else if self.text.contains("without") {
+        } else if !is_ineffective && (has_except || self.text.contains("without")) {
             let mut guards = Guards {
                 definitions: BTreeMap::new(),
                 focus_count: 0,
                 slots: self.constructed.len() as Slot,
                 expressions_left: GROWTH * size(body) + SPARE_EXPRESSIONS,
             };
-            let added = guards.add_all(body, DOCUMENT);
+            let added = guards.add_all(body, DOCUMENT, true);
             self.constructed.resize(guards.slots as usize, false);
             match added {
                 Some(()) => {}
@@ -48,7 +58,19 @@ impl Parser<'_> {
 }
 
 impl Expr {
-    /// The expression without the guards of `sx:without`.
+    /// The `except` that this expression guards, if it is such a guard.
+    pub(super) fn guarded_except(&self) -> Option<&Expr> {
+        match self {
+            Expr::If(_, error, except)
+                if matches!(**except, Expr::Combine(SetOp::Except, ..)) && **error == failure(NESTED_IN_EXCEPT) =>
+            {
+                Some(except)
+            }
+            _ => None,
+        }
+    }
+
+    /// The expression without its guards.
     pub fn unguarded(&self) -> Cow<'_, Expr> {
         if !self.has_guard() {
             return Cow::Borrowed(self);
@@ -60,6 +82,7 @@ impl Expr {
 
     fn has_guard(&self) -> bool {
         matches!(self, Expr::Call(Function::Without, arguments) if arguments.len() > 2)
+            || self.guarded_except().is_some()
             || self.operands_ref().into_iter().any(|(operand, _)| operand.has_guard())
     }
 }
@@ -67,6 +90,8 @@ impl Expr {
 fn remove_guard(expr: &mut Expr) {
     if let Expr::Call(Function::Without, arguments) = expr {
         arguments.truncate(2);
+    } else if let Some(except) = expr.guarded_except() {
+        *expr = except.clone();
     }
 }
 
@@ -78,8 +103,53 @@ fn size(expr: &Expr) -> usize {
 /// Lets a query raise an error whenever it would give a result.
 fn fail_instead(body: &mut Expr, message: &str) {
     let has_result = Expr::Call(Function::Exists, vec![std::mem::replace(body, nothing())]);
-    let error = Expr::Call(Function::Error, vec![nothing(), Expr::Literal(Literal::String(message.into()))]);
-    *body = Expr::If(Box::new(has_result), Box::new(error), Box::new(nothing()));
+    *body = Expr::If(Box::new(has_result), Box::new(failure(message)), Box::new(nothing()));
+}
+
+fn failure(message: &str) -> Expr {
+    Expr::Call(Function::Error, vec![nothing(), Expr::Literal(Literal::String(message.into()))])
+}
+
+/// The operands whose nodes go into the value of an expression whole.
+fn passed_on(expr: &Expr) -> Vec<&Expr> {
+    match expr {
+        Expr::Sequence(members) => members.iter().collect(),
+        Expr::If(_, a, b) | Expr::Combine(SetOp::Union, a, b) => vec![a, b],
+        Expr::Map(_, each) => vec![each],
+        Expr::Flwor(flwor) => vec![&flwor.result],
+        Expr::Path(path) => match path.steps.last() {
+            Some(Step::Expr(each)) => vec![each],
+            _ => Vec::new(),
+        },
+        Expr::Element(element) => element
+            .content
+            .iter()
+            .filter_map(|part| if let Part::Expr(inner) = part { Some(inner) } else { None })
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Whether an expression selects the children of some nodes whatever their names, as `*` and `$o/(@* | node())` do.
+fn has_all_children(expr: &Expr) -> bool {
+    match expr {
+        Expr::Path(path) => match path.steps.last() {
+            Some(Step::Axis { axis: Axis::Child, test: NodeTest::Any | NodeTest::Node, .. }) => true,
+            Some(Step::Expr(each)) => has_all_children(each),
+            _ => false,
+        },
+        Expr::Combine(SetOp::Union, a, b) => has_all_children(a) || has_all_children(b),
+        Expr::Sequence(members) => members.iter().any(has_all_children),
+        _ => false,
+    }
+}
+
+fn is_list_of_paths(expr: &Expr) -> bool {
+    match expr {
+        Expr::Combine(SetOp::Union, a, b) => is_list_of_paths(a) && is_list_of_paths(b),
+        Expr::Sequence(members) => members.iter().all(is_list_of_paths),
+        _ => matches!(expr, Expr::Path(_)),
+    }
 }
 
 fn nothing() -> Expr {
@@ -126,7 +196,8 @@ struct Redaction<'e> {
 }
 
 impl Guards {
-    fn add_all(&mut self, expr: &mut Expr, focus: Focus) -> Option<()> {
+    /// `is_result` says whether the nodes of the expression go into the query's result whole.
+    fn add_all(&mut self, expr: &mut Expr, focus: Focus, is_result: bool) -> Option<()> {
         if let Expr::Flwor(flwor) = expr {
             for clause in &flwor.clauses {
                 if let Clause::For { slot, sequence: value, .. } | Clause::Let { slot, value } = clause
@@ -142,9 +213,15 @@ impl Guards {
                 }
             }
         }
+        let results: BTreeSet<*const Expr> =
+            if is_result { passed_on(expr).into_iter().map(std::ptr::from_ref).collect() } else { BTreeSet::new() };
         for (operand, has_own_focus) in expr.operands() {
             self.focus_count += usize::from(has_own_focus);
-            self.add_all(operand, if has_own_focus { self.focus_count } else { focus })?;
+            let is_result = results.contains(&std::ptr::from_ref(operand));
+            self.add_all(operand, if has_own_focus { self.focus_count } else { focus }, is_result)?;
+        }
+        if is_result {
+            self.guard_except(expr, focus)?;
         }
         if let Expr::Call(Function::Without, arguments) = expr
             && let [originals, parts] = &arguments[..]
@@ -158,6 +235,23 @@ impl Guards {
                 arguments.push(guard);
             }
         }
+        Some(())
+    }
+
+    fn guard_except(&mut self, expr: &mut Expr, focus: Focus) -> Option<()> {
+        let Expr::Combine(SetOp::Except, children, removed) = &*expr else { return Some(()) };
+        if !has_all_children(children) || !is_list_of_paths(removed) {
+            return Some(());
+        }
+        let redaction = Redaction { originals: children, focus, used_namespaces: self.namespaces_of(children) };
+        let mut named = self.copy(removed)?;
+        self.loosen(&mut named, &redaction, Some(focus), 0)?;
+        let kept = path(self.copy(expr)?, [step(Axis::DescendantOrSelf, NodeTest::Node)]);
+        let mut stays =
+            Expr::Call(Function::Exists, vec![Expr::Combine(SetOp::Intersect, Box::new(kept), Box::new(named))]);
+        self.renumber(&mut stays, &mut BTreeMap::new());
+        let except = std::mem::replace(expr, nothing());
+        *expr = Expr::If(Box::new(stays), Box::new(failure(NESTED_IN_EXCEPT)), Box::new(except));
         Some(())
     }
 
