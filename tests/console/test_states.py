@@ -124,7 +124,7 @@ def test_an_alert_is_not_active_if_its_first_message_could_not_leave(site, mailb
     assert texts(user, "/", "//td[2]") == texts(operator, "/", "//td[2]") == ["✕no channel"]
     assert texts(user, "/endpoints/e", "//h1/../span") == ["✕no channel"]
     assert texts(user, "/health", "//h3") == ["The channel mail cannot be used"]
-    assert texts(operator, "/health", "//h3") == ["The channel mail cannot be used by acme"]
+    assert texts(operator, "/health", "//h3") == ["The channel mail cannot be used by acme", "Tenants lack a grant"]
     assert texts(site.tenant("other"), "/health", "//h3") == []
     site.start()
     assert texts(operator, "/health", "//h3") == ["The channel mail cannot be used"]

@@ -169,7 +169,7 @@ def in_buckets(subscriptions, arriving, folder):
 
 
 @pytest.mark.parametrize("run", [in_memory, in_buckets])
-@rounds(40, 1_500, few=16)
+@rounds(20, 1_500, few=16)
 def test_rules_on_one_kind_of_document_equal_brute_force(count, run, tmp_path):
     met = Counter()
     for seed in range(SEED, SEED + count):

@@ -19,5 +19,6 @@ def test_the_examples_run(tmp_path, web):
         commands = commands.replace("https://example.org", web.url)
         done = subprocess.run(["bash", "-c", commands], cwd=tmp_path, capture_output=True, text=True, check=True)
     seen, added, (listed,), report, tenant = map(json.loads, filter(None, done.stdout.splitlines()))
-    assert (seen["entries"][0]["title"], added["address"], listed["id"]) == ("Story 1", f"{web.url}/feed", added["id"])
+    assert (seen["entries"][0]["title"], listed["id"]) == ("Story 1", added["id"])
+    assert added["address"].startswith(f"{web.url}/***")
     assert (report["duplicates"], tenant["effective_quotas"]["feeds"]) == (1, 20)

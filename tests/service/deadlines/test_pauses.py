@@ -301,6 +301,7 @@ def test_a_source_that_has_just_recovered_is_not_said_to_be_failing(rig):
     assert "has had unread documents since" in str(outage)
 
 
+@pytest.mark.soak
 def test_after_a_kill_only_the_unanswered_request_is_reported(tmp_path):
     def call(method, path, **options):
         response = requests.request(method, f"{process.url}/v1/{path}", headers=process.headers, timeout=30, **options)

@@ -402,7 +402,7 @@ def test_documents_that_bypass_once_per_while_the_service_is_down_are_told(rig):
     own(rig.service, "first")
     assert restart() == []
     assert restart(lambda: without_start(lambda service: own(service, "second"))) == []
-    assert restart(foreign) == ["stream-warning"]
+    assert restart(foreign) == ["dead-letters", "stream-warning"]
 
 
 def texts(rig, kind):

@@ -9,12 +9,13 @@ import hmac
 import json
 import re
 from datetime import UTC, datetime, timedelta
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import Any, NamedTuple
 
 from sardonyx.service.contracts.transports import ReaderLinks
 from sardonyx.service.delivery.digests import read, signature
 from sardonyx.store import Store
+from sardonyx.store.reading.chosen_results import hidden_id
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.delivery import endpoints, readers
@@ -55,7 +56,9 @@ class LinkSigner:
         if not self._endpoint.link_secret or (stop_link := self._cached_stop_link(subscription_id)) is None:
             return None
         expiry = int((self._sent_at or notification.notified_at).timestamp() + VALIDITY.total_seconds())
-        token = _match_token(self._endpoint.link_secret, subscription_id, notification, expiry)
+        token = _match_token(
+            self._endpoint.link_secret, subscription_id, notification, expiry, notification.document_id
+        )
         return ReaderLinks(f"{self._base_url}/digest/{token}", stop_link)
 
     @cached_property
@@ -82,7 +85,10 @@ def open_match(store: Store, token: str, now: datetime) -> OpenedMatch | None:
     endpoint = next(iter(endpoints.named(store, [key.endpoint])), None)
     if endpoint is None or not endpoint.link_secret:
         return None
-    if not hmac.compare_digest(_match_token(endpoint.link_secret, key.subscription_id, key, expiry), token):
+    sign = partial(_match_token, endpoint.link_secret, key.subscription_id, key, expiry)
+    if not any(
+        hmac.compare_digest(sign(shown_id), token) for shown_id in (key.document_id, hidden_id(key.document_id))
+    ):
         return None
     if not (endpoint.reader_links or readers.link_status(store, key.subscription_id)[1]):
         return None
@@ -97,10 +103,10 @@ def alert_to_stop(store: Store, token: str) -> Readership | None:
     return alert if hmac.compare_digest(_stop_token(readers.stop_secret(store), alert), token) else None
 
 
-def _match_token(secret: str, subscription_id: str, notification: Any, expiry: int) -> str:
+def _match_token(secret: str, subscription_id: str, notification: Any, expiry: int, shown_id: str) -> str:
     """The signature covers more than the number, which a restored database may give to another notification."""
     claim = f"{MATCH_PREFIX}{notification.number}-{expiry}"
-    signed = [claim, subscription_id, notification.document_id, int(notification.notified_at.timestamp())]
+    signed = [claim, subscription_id, shown_id, int(notification.notified_at.timestamp())]
     return f"{claim}-{signature(secret, json.dumps(signed))}"
 
 

@@ -13,7 +13,7 @@ from sardonyx.store import tables
 from sardonyx.store.contents import select_among
 from sardonyx.store.records import StoredNotification
 
-__all__ = ["StreamTest", "chosen_among", "without_document"]
+__all__ = ["StreamTest", "chosen_among", "hidden_id", "without_document"]
 
 StreamTest = Callable[[str | None], bool]
 
@@ -36,6 +36,11 @@ def chosen_among(connection: sa.Connection, notifications: Sequence[StoredNotifi
     return {each.number for each in results} - default
 
 
+def hidden_id(document_id: str) -> str:
+    """The hash that stands for an id which its document states."""
+    return hashlib.blake2b(document_id.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
+
+
 def without_document(notification: StoredNotification, has_stated_ids: StreamTest) -> StoredNotification:
     """A notification without its document's content and number, and without the summary, which quotes a join's keys.
 
@@ -44,5 +49,5 @@ def without_document(notification: StoredNotification, has_stated_ids: StreamTes
     details = notification.details and replace(notification.details, summary=None, document=None)
     document_id = notification.document_id
     if has_stated_ids(notification.stream):
-        document_id = hashlib.blake2b(document_id.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
+        document_id = hidden_id(document_id)
     return replace(notification, document=None, document_id=document_id, payload=None, details=details)
