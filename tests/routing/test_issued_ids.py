@@ -16,7 +16,7 @@ ORIGINS = ("record", "record with key")
 def test_records(tmp_path: Path, cluster: tuple[str, Line]) -> None:
     admin, cases, sent = Administrator(cluster[0]), CASES | RETURNING, 0
     admin.create(TOPIC)
-    source = {"sources": [{"kafka": "main", "topic": TOPIC, "group": TOPIC}]}
+    source = {"sources": [{"kafka": "main", "topic": TOPIC, "group": TOPIC, "obey_stream_header": True}]}
     for current in rounds(cases):
         streams = {}
         for origin in ORIGINS:

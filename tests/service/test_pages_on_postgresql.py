@@ -29,9 +29,10 @@ PATHS = (
 
 
 def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:
-    service = make(tmp_path, store=database, schema="sardonyx", streams={"alerts": {"profile": "cap"}})
     folder = tmp_path / "in"
     folder.mkdir()
+    alerts = {"profile": "cap", "sources": [{"folder": folder}]}
+    service = make(tmp_path, store=database, schema="sardonyx", streams={"alerts": alerts})
     key = (service.settings.data / "key").read_text().strip()
     with TestClient(create_app(service), headers={"Authorization": f"Bearer {key}"}) as client:
         fields = {"do": "save", "stream": "alerts", "query": "//cap:severity", "subscription_id": "severity"}
@@ -41,7 +42,7 @@ def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:
         reader = folder_poller(service, "alerts", folder)
         assert client.portal is not None
         for _ in range(3):
-            client.portal.call(reader.look)
+            client.portal.call(reader.runner.poll_now)
         documents = service.documents()
         assert len(documents) == len(CAP.samples())
         # One is in the area, one cancels it, and one says none.

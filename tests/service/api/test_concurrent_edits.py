@@ -55,9 +55,7 @@ class Model:
                 if not self.has_spare or "spare" in (self.waits_at, known and known["endpoint"]):
                     return False
                 self.has_spare = False
-            case "put":
-                return self._register((known or NEW) | {"language": "xpath"} | fields)
-            case "import":
+            case "put" | "import":
                 return self._register((known or NEW) | fields)
             case _ if known is None:
                 return False

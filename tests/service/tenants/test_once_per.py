@@ -189,7 +189,7 @@ def test_waiting_documents_keep_the_option_of_their_time(site):
         user.subscribe(name, "/a", once_per="//k", delay_seconds=3600)
     user.publish_many("shop", {"1": keyed("x"), "2": keyed("x")})
     user.ok("DELETE", "/v1/subscriptions/removed")
-    user.subscribe("cleared", "/a", delay_seconds=3600)
+    user.subscribe("cleared", "/a", once_per=None, delay_seconds=3600)
     with site.service.store.writing() as connection:
         connection.exec_driver_sql("UPDATE subscription SET once_per = NULL WHERE subscription_id = 'by-sql'")
     site.service.stages.publishing.follow()

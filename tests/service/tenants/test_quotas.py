@@ -100,7 +100,7 @@ def test_the_cause_is_suspended_and_nobody_else_loses_a_notification(site, way):
     assert victims[1].get("/v1/dead-letters") == []
     operator = site.start(**SMALL)
     assert "undecided" not in operator.publish("shop", "after", ORDER)
-    assert hog.load([{"id": "1", "query": "/order"}])["warnings"] == []
+    assert "it was suspended" in hog.load([{"id": "1", "query": "/order"}])["warnings"][0]
     hog.subscribe("0", "/order")
     assert hog.suspended().keys().isdisjoint({"0", "1"})
     assert "@b:0" in operator.publish("shop", "resumed", ORDER)["subscriptions"]
