@@ -137,7 +137,8 @@ def test_a_backlog_is_matched_in_one_pass_that_blocks_no_commit(installed: Store
     sql(
         database,
         "CREATE TABLE pass (is_locked boolean)",
-        "CREATE FUNCTION note_pass() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO public.pass SELECT EXISTS ("
+        "CREATE FUNCTION note_pass() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN "
+        "INSERT INTO public.pass SELECT EXISTS ("
         f"SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND (classid::bigint << 32) + objid::bigint = {lock}"
         "); RETURN NULL; END $$",
         "CREATE TRIGGER note_pass AFTER INSERT ON notification EXECUTE FUNCTION note_pass()",
