@@ -23,6 +23,7 @@ __all__ = [
     "NAME",
     "PART",
     "QUEUES",
+    "SENT",
     "SERVICE",
     "KafkaKey",
     "Message",
@@ -40,11 +41,13 @@ SERVICE = "sardonyx-service"
 NAME, PART, FAULT = "sardonyx-name", "sardonyx-part", "sardonyx-fault"
 """The headers of a forwarded message: its `Message.name` at its first source, the suffix of a member or record that was
 taken out of it, and `KIND: TEXT` if its body could not be forwarded."""
+SENT = "sardonyx-sent"
+"""The time of a forwarded record at its first source, for the case that its header `timestamp` is unreadable."""
 
 CONTENT_HEADERS = ("content-type", "content-encoding")
 HEADERS = (
     *("document-id", "stream", "timestamp", "arrival-time", "idempotency-key"),
-    *(*CONTENT_HEADERS, SERVICE, NAME, PART, FAULT),
+    *(*CONTENT_HEADERS, SERVICE, NAME, PART, FAULT, SENT),
 )
 """All headers that `MessageReader` reads."""
 _OF_HTTP = frozenset((*CONTENT_HEADERS, "idempotency-key"))
@@ -202,7 +205,7 @@ class MessageReader:
                 fault = fault or DeadLetter("invalid_field", _OTHER_STREAM.format(str(stream)[:200], self.stream))
             stream = None
 
-        timestamp = localized(stated, self.time_zone, stream or self.stream) or sent
+        timestamp = localized(stated, self.time_zone, stream or self.stream) or _time(headers, SENT, []) or sent
         # Sites and the prefilter repeat a time of the transport in `arrival-time`.
         is_of_transport = stated is None if arrival is None else timestamp == arrival
         if is_by_arrival or (is_of_transport and (stream or self.stream) in self.dated_streams):

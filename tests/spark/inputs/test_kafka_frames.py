@@ -80,7 +80,10 @@ def test_a_local_time_in_a_header_gets_the_zone_or_is_refused(spark, tmp_path, t
 
 
 def test_publish_each_batch_reads_the_table_of_messages(spark, store_database, tmp_path):
-    settings = {"store": store_database, "streams": {"shop": {"sources": [{"pipeline": "job"}]}}}
+    settings = {
+        "store": store_database,
+        "streams": {"shop": {"sources": [{"pipeline": "job", "obey_stream_header": True}]}},
+    }
     (file := tmp_path / "service.yaml").write_text(json.dumps(settings))
     with client_of(service := make(tmp_path, **settings)):
         service.register(Subscription("all", "/r"))

@@ -6,7 +6,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StringType
 
-from sardonyx.inputs.messages import CONTENT_HEADERS, FAULT, HEADERS, LONGEST_NAME, NAME, PART
+from sardonyx.inputs.messages import CONTENT_HEADERS, FAULT, HEADERS, LONGEST_NAME, NAME, PART, SENT
 from sardonyx.kafka import completion
 from sardonyx.spark.settings import PipelineSettings
 from sardonyx.spark.sinks.messages import kafka_record_bytes
@@ -96,6 +96,7 @@ def _headers(documents: DataFrame, settings: PipelineSettings, own: Column) -> C
     if source.is_of_transport("timestamp"):
         # With `arrival-time`, the time yields to `joins.timestamps` of the service.
         implied["timestamp"] = implied["arrival-time"] = sf.when(~_has(own, "timestamp"), timestamp)
+        implied[SENT] = sf.when(_has(own, "timestamp"), timestamp)
     else:
         settled["timestamp"] = timestamp
     first, last = ([sf.array(_header(*each)) for each in texts.items()] for texts in (implied, settled))
