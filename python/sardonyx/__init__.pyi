@@ -11,6 +11,7 @@ from .inputs.json_mapping import json_as_xml as json_as_xml
 from .inputs.reading import read_documents as read_documents
 from .model import DeadLetter as DeadLetter
 from .model import Document as Document
+from .model import Hit as Hit
 from .model import MatchedNode as MatchedNode
 from .model import Notification as Notification
 from .model import Subscription as Subscription
@@ -20,6 +21,7 @@ from .reports import MatchResult as MatchResult
 from .reports import PublishReport as PublishReport
 from .reports import PublishTables as PublishTables
 from .reports import RegisterReport as RegisterReport
+from .searches import search_filter as search_filter
 from .settings import BrokerSettings as BrokerSettings
 from .settings import JoinSettings as JoinSettings
 from .settings import Limits as Limits

@@ -63,7 +63,10 @@ __all__ = [
     "query_summary",
     "release_memory",
     "restore_lookups",
+    "search_by_field",
+    "search_change",
     "search_habit",
+    "search_passage",
     "search_spans",
     "searches",
     "selected_parts",
@@ -137,17 +140,29 @@ def start_tags(page: str, names: Sequence[str]) -> list[tuple[str, dict[str, str
 def tag_attributes(tag: str) -> dict[str, str]:
     """The attributes in a tag by their names in lower case. Only references that end in `;` are replaced."""
 
-def searches(table: Any) -> list[str]:
-    """The search of each `sx:search` call in these subscriptions, written as with the option `prefixes`.
+def searches(table: Any) -> list[tuple[str, bool]]:
+    """The search of each `sx:search` call in these subscriptions, and whether the call has an option.
 
     Subscriptions that would be refused have none.
     """
 
+def search_by_field(search: str, fields: list[str]) -> tuple[str, Any]:
+    """A search as a tree: `and`, `or` or `not` with operands, or `search` with a field's place and a search in it.
+
+    Raises `ValueError` if it is malformed or ambiguous.
+    """
+
+def search_change(search: str, has_option: bool) -> str | None:
+    """How a search that a release up to 0.7.0 has stored has changed its meaning, if it has."""
+
 def search_habit(search: str) -> tuple[str, str] | None:
     """How a search follows a habit of other search boxes, as a predicate, and the search that was probably meant."""
 
+def search_passage(text: str, start: int, end: int) -> str:
+    """The passage that a hit would have for a slice of a plain text."""
+
 def search_spans(text: str, search: str) -> list[tuple[int, int]]:
-    """The slices of a `visible_text` that are wanted terms of a search, ascending; `ValueError` if malformed."""
+    """The slices of a plain text that are wanted terms of a search, ascending; `ValueError` if malformed."""
 
 def release_memory() -> None:
     """Return to the operating system what the allocator keeps of freed memory."""
@@ -390,8 +405,11 @@ class Index:
         fields: FieldReader | None = None,
         size_limit: int | None = None,
         checker: ConversionChecker | None = None,
+        hits: bool = False,
     ) -> tuple[Any, ...]:
         """Match an Arrow array of binary or string documents, with the subscriptions of a view or of this moment.
+
+        With `hits`, the table of matches has that column.
 
         Returns two Arrow record batches (capsule interface). Matches: `document` (uint32, row), `subscription_id`
         (dictionary<uint32, string>), ordered by row; with any transformation registered also `result`

@@ -151,7 +151,9 @@ class _Report:
         self, tables: Sequence[pa.RecordBatch], documents: Sequence[Document], unreadable: dict[int, EncodingError]
     ) -> None:
         if tables[0].num_rows or tables[1].num_rows:
-            collected = payloads.collect([(0, (tables[0], tables[1]))], unreadable)
+            collected = payloads.collect(
+                [(0, (tables[0], tables[1]))], unreadable, has_hits="hits" in tables[0].schema.names
+            )
             self.add_matches(MatchReport(*collected, len(documents), 0, timedelta(), 0), documents)
 
     def add_joined(self, joined: Joined, derived: DerivedMatches) -> None:
@@ -231,7 +233,7 @@ class Batches:
         def ask(part: payloads.Part, column: pa.Array) -> Sequence[Any]:
             given = (column, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
             trees = part.trees if column is part.payloads else None
-            return self._index.match_batch(*given, trees, reader, size_limit, checker)
+            return self._index.match_batch(*given, trees, reader, size_limit, checker, self._settings.hits)
 
         for part in batch.parts:
             (matches, errors, *others), _, repairs = self._repairer.answer(part.payloads, partial(ask, part), workers)
@@ -249,7 +251,7 @@ class Batches:
             if size_limit is not None and (size_limit := size_limit - size) <= 0:
                 count = part.start + matched
                 break
-        matches, errors = payloads.collect(parts, batch.unreadable)
+        matches, errors = payloads.collect(parts, batch.unreadable, has_hits=self._settings.hits)
         values, field_errors = (None, None) if fields is None else payloads.collect_fields(records, fields.schema)
         return MatchReport(
             matches=matches,
@@ -426,7 +428,7 @@ class Batches:
     ) -> PublishTables:
         """As `Broker.publish_batch`."""
         table = self._document_columns(documents, makes_ids=True)
-        found = BatchTables(ids)
+        found = BatchTables(ids, self._settings.hits)
         is_one_unit = together and table.num_rows > 0 and self._joins(self._index.view())
         for rows in [table] if is_one_unit else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
@@ -460,7 +462,14 @@ class Batches:
     def _match_arrived(self, arrived: Arrived, view: _core.View, workers: int, column: pa.Array) -> Sequence[Any]:
         trees = arrived.trees if column is arrived.payloads else None
         return self._index.match_batch(
-            column, arrived.streams, workers, self._matcher, view, arrivals_us=arrived.now_us, trees=trees
+            column,
+            arrived.streams,
+            workers,
+            self._matcher,
+            view,
+            arrivals_us=arrived.now_us,
+            trees=trees,
+            hits=self._settings.hits,
         )
 
     def advance(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishReport:
@@ -474,7 +483,7 @@ class Batches:
 
     def advance_tables(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishTables:
         """As `Broker.advance_batch`."""
-        found = BatchTables(ids)
+        found = BatchTables(ids, self._settings.hits)
         now_us = to_microseconds(datetime.now(UTC))
         outputs = self._advanced(target, now_us)
         self._add_unreturned(found)
@@ -499,7 +508,7 @@ class Batches:
         self, arrived: Arrived, together: bool, threads: int | None, shares: int = 1, routes: Routes | None = None
     ) -> JoinOutput:
         """Match and join documents in one parse."""
-        matching = Matching(self._matcher, shares, None if routes is None else routes.index)
+        matching = Matching(self._matcher, shares, None if routes is None else routes.index, self._settings.hits)
         output = self._engine.join(arrived, together, self._workers(threads), matching)
         if routes is not None:
             routes.add(output.matched[0], output.matched[2], len(arrived.payloads))
@@ -514,4 +523,4 @@ class Batches:
             some, workers = derived[start:end], self._workers(threads)
             given = (some["payload"], some["stream"], workers, self._matcher, output.view, shares * siblings)
             arrivals = now_us if isinstance(now_us, int) else now_us.take(some["document"])
-            yield slice(start, end), self._index.match_batch(*given, arrivals_us=arrivals)
+            yield slice(start, end), self._index.match_batch(*given, arrivals_us=arrivals, hits=self._settings.hits)

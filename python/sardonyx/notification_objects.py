@@ -7,9 +7,10 @@ document and hashing the id. So the fields are set in a mutable object with the 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import repeat
 from typing import Any
 
-from sardonyx.model import Notification
+from sardonyx.model import Hit, Notification
 
 __all__ = ["from_rows", "of_document"]
 
@@ -33,6 +34,7 @@ def from_rows(rows: Iterable[tuple[Any, ...]]) -> list[Notification]:
             made.due,
             made.key,
             made.uncertainty,
+            made.hits,
         ) = row
         made.__class__ = Notification
         notifications.append(made)
@@ -40,10 +42,16 @@ def from_rows(rows: Iterable[tuple[Any, ...]]) -> list[Notification]:
 
 
 def of_document(
-    document_id: str, subscription_ids: Iterable[str], notification_ids: Iterable[str], results: Iterable[str | None]
+    document_id: str,
+    subscription_ids: Iterable[str],
+    notification_ids: Iterable[str],
+    results: Iterable[str | None],
+    hits: Iterable[tuple[Hit, ...]] = repeat(()),
 ) -> list[Notification]:
     """The notifications of filters and transformations for one document."""
     return from_rows(
-        (document_id, subscription_id, notification_id, result, (), "match", None, (), None)
-        for subscription_id, notification_id, result in zip(subscription_ids, notification_ids, results, strict=True)
+        (document_id, subscription_id, notification_id, result, (), "match", None, (), None, own_hits)
+        for subscription_id, notification_id, result, own_hits in zip(
+            subscription_ids, notification_ids, results, hits, strict=False
+        )
     )

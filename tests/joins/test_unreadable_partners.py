@@ -227,7 +227,7 @@ def test_a_table_has_the_mark():
 
 
 def test_every_output_has_all_fields_of_joins():
-    plain = {"document_id", "subscription_id", "notification_id", "result", "documents", "key"}
+    plain = {"document_id", "subscription_id", "notification_id", "result", "documents", "key", "hits"}
     assert {field.name for field in fields(Notification)} == {*plain, *JOIN_FIELDS}
     absence = Notification("d", "s", "n", None, ("d",), "absence", END, uncertainty=MARK)
     outputs = [

@@ -85,7 +85,7 @@ CASES = [
     ("<t>Rust를 배우자</t>", "rust", True),
     ("<t>초현대</t>", "현대", False),
     ("<t>東京で</t>", "東京", True),
-    ("<t>関東、京都</t>", "東京", True),
+    ("<t>関東、京都</t>", "東京", False),
     # Syntax
     ("<t>rust snake</t>", 'python "machine learning" -snake OR rust', True),
     ("<t>python machine learning</t>", 'python "machine learning" -snake OR rust', True),
@@ -93,17 +93,14 @@ CASES = [
     ("<t>python</t>", "(python OR rust) book", False),
     ("<t>rust book</t>", "(python | rust) AND book NOT(game OR film)", True),
     ("<t>rust film</t>", "rust -(game OR film)", False),
-    ("<t>rust</t>", "python or rust", False),
+    ("<t>rust</t>", "python or rust", True),
     ("<t>york is new</t>", '"new york', False),
     ("<t>in New York</t>", '"new york', True),
     ("<t>york is new</t>", "“new york”", False),
     ("<t>Jerry, Tom: e-mail 401(k)</t>", 'Tom & Jerry - e-mail "" (401(k))', True),
     ("<t>a tag</t>", "a -#tag", False),
     ("", "-snake", True),
-    ("<t>Python</t>", "pyth*", False),
-    ("<t>pyth</t>", "pyth*", True),
-]
-PREFIXES = [
+    # Prefixes
     ("<t>Pythons</t>", "pyth*", True),
     ("<t>pyth</t>", "pyth*", True),
     ("<t>CPython</t>", "pyth*", False),
@@ -111,7 +108,7 @@ PREFIXES = [
     ("<t>Pythons</t>", "python * OR *ons OR py*ons", False),
     (html("<b>Caf</b>&eacute;s"), "CAFE*, c*", True),
     ("<t>machine learning</t>", '"machine learn*"', True),
-    ("<t>machines learning</t>", '"machine learn*" OR "machine* learning"', False),
+    ("<t>machines learning</t>", '"machine learn*"', False),
     ("<t>e-mails</t>", "e-ma*", True),
     ("<t>Python</t><d>snakes</d>", "pyth* -snake*", False),
     ("<t>Python</t><d>cats</d>", "(pyth* OR ru*) -snake*", True),
@@ -143,16 +140,13 @@ def announced(subscriptions):
         yield broker
 
 
-@pytest.mark.parametrize(
-    ("fields", "search", "is_found", "option"),
-    [*((*case, "") for case in CASES), *((*case, ", 'prefixes'") for case in PREFIXES)],
-)
-def test_what_is_found(fields, search, is_found, option):
-    document, search = f"<i>{fields}</i>", literal(search) + option
+@pytest.mark.parametrize(("fields", "search", "is_found"), CASES)
+def test_what_is_found(fields, search, is_found):
+    document, search = f"<i>{fields}</i>", literal(search)
     subscriptions = [
         Subscription("fields", f"/i[sx:search(*, {search})]"),
         Subscription("path", f"sx:search(/i/*, {search})"),
-        Subscription("root", f"sx:search(/, {search})"),
+        Subscription("root", f"sx:search(/, {search}, 'prefixes')"),
         Subscription("xpath3", f"/i[sx:search((t, d, link, guid), {search})]", "xpath3"),
         Subscription("xquery", f"for $i in /i where sx:search($i/*, {escape(search)}) return <found/>", "xquery"),
     ]
@@ -184,7 +178,7 @@ def test_what_is_found(fields, search, is_found, option):
         ("'https://example.org'", "addresses are not searched"),
         ("string(@k)", "must be a string literal"),
         ("'a*', string(@k)", "must be a string literal"),
-        ("'a*', 'prefix'", 'the only option is "prefixes"'),
+        ("'a*', 'prefix'", "a search has no options"),
         ("'*', 'prefixes'", "has no word"),
     ],
 )
@@ -201,8 +195,7 @@ def test_a_malformed_search_is_refused_with_its_cause(language, search, cause):
 @pytest.mark.parametrize(
     ("query", "warning"),
     [
-        ("/i[sx:search(t, 'rust C++')]", 'ignores "+" and searches "C++" as "c"'),
-        ("/i[sx:search(t, 'pyth*')]", "write `sx:search(t, 'pyth*', 'prefixes')`"),
+        ("/i[sx:search(t, 'rust .NET')]", 'ignores "." and searches ".NET" as "net"'),
         ("'python'", 'is true for every document: to search, write `sx:search(/, "python")`'),
     ],
 )
@@ -247,7 +240,7 @@ def test_a_bad_option_among_good_ones_is_refused():
     rows = [(f"{n}", f"/i[sx:search(t, 'a*', '{option}')]") for n, option in enumerate(["prefixes", "", "x"] * 10)]
     broker = Broker()
     assert len(broker.register_many(rows).refused) == 10
-    assert sorted(map(int, broker.match("<i><t>ab</t></i>"))) == list(range(0, 30, 3))
+    assert sorted(map(int, broker.match("<i><t>ab</t></i>"))) == [n for n in range(30) if n % 3 != 2]
 
 
 @pytest.mark.parametrize("language", ["xpath", "xpath3", "xquery"])
@@ -276,7 +269,7 @@ def test_joins_search_in_blocks_and_in_conditions():
         "variable": "sx:search(x, 'insulin -\"yeast insulin\"')",
         "string": "sx:search(concat(a, ' ', b), 'cafe')",
         "prefix": "sx:search(x/*, 'ye* insu*', 'prefixes') and sx:search(concat(a, ' ', b), 'caf*', 'prefixes')",
-        "no prefix": "sx:search(x/*, 'ye* insu*')",
+        "near": "sx:search(x/*, 'yeast NEAR/1 insulin')",
         "excluded": "sx:search(x/*, 'yeast -insulin')",
     }.items():
         broker.register(name, f"/i->x[k->a] JOIN{{a = b WHERE {test}, 1 h}} /j[k->b]", language="xscl")
@@ -295,22 +288,21 @@ def test_constructed_nodes_and_json_are_searched():
 
 
 @pytest.mark.parametrize(
-    ("made", "search", "without_option"),
+    ("made", "search"),
     [
-        ("<data><code>E1</code><label>Storm</label><p>In <code>Py</code>thon</p></data>", "e1 storm python", False),
-        ("<data>{/a/*}</data>", 'e1 storm -"e1 storm"', False),
-        ("<div><style>red</style><p>CO<sub>2</sub></p></div>", "co2 -red", False),
-        ("<t>関東、京都</t>", "-東京", False),
-        ("attribute k {'storm'}", "storm", True),
-        ("text {'storm'}", "storm", True),
+        ("<data><code>E1</code><label>Storm</label><p>In <code>Py</code>thon</p></data>", "e1 storm python"),
+        ("<data>{/a/*}</data>", 'e1 storm -"e1 storm"'),
+        ("<div><style>red</style><p>CO<sub>2</sub></p></div>", "co2 -red"),
+        ("<p>In <label><code>Py</code><small>thon</small></label></p>", "python"),
+        ("<t>関東、京都</t>", "-東京"),
+        ("attribute k {'storm'}", "storm"),
+        ("text {'storm'}", "storm"),
     ],
 )
-def test_the_option_reads_constructed_nodes_like_those_of_a_document(made, search, without_option):
+def test_constructed_nodes_are_read_like_those_of_a_document(made, search):
     broker = Broker()
-    calls = f"sx:search({made}, '{search}', 'prefixes'), sx:search({made}, '{search}')"
-    broker.register("made", f"<n>{{{calls}}}</n>", language="xquery")
-    result = broker.transform("<a><code>E1</code><label>Storm</label></a>")["made"]
-    assert result == f"<n>true {json.dumps(without_option)}</n>"
+    broker.register("made", f"<n>{{sx:search({made}, '{search}')}}</n>", language="xquery")
+    assert broker.transform("<a><code>E1</code><label>Storm</label></a>")["made"] == "<n>true</n>"
 
 
 @pytest.mark.parametrize("language", ["xpath", "xpath3"])
@@ -335,22 +327,6 @@ def test_no_part_of_a_page_shows_its_scripts(nodes):
     broker = Broker()
     broker.register("s", f"sx:search({nodes}, 'hi -red')")
     assert broker.match(PAGE) == ["s"]
-
-
-@pytest.mark.parametrize(
-    ("nodes", "search", "document", "is_found"),
-    [
-        ("<p>In <label><code>Py</code><small>thon</small></label></p>", "python", "<e/>", True),
-        ("<r>Note: {/e/*}</r>", "casual", "<e><style>Casual</style></e>", True),
-        ("<r>{/p/node()}</r>", '"red fox"', "<p><a>red</a> <a>fox</a></p>", True),
-        ("<r>{/e/a/text(), /e/x}</r>", '"red fox"', "<e><a>red</a><x>fox</x></e>", False),
-        ("<r>{/html/head}</r>", "red", PAGE, False),
-    ],
-)
-def test_constructed_nodes_keep_their_released_answers(nodes, search, document, is_found):
-    broker = Broker()
-    broker.register("s", f"<n>{{sx:search({nodes}, '{search}')}}</n>", language="xquery")
-    assert broker.transform(document) == {"s": f"<n>{str(is_found).lower()}</n>"}
 
 
 @pytest.mark.parametrize(
@@ -395,16 +371,15 @@ def test_explain_shows_the_passage_or_what_is_missing(form):
         return " ".join(part.reason for part in parts)
 
     assert 'found in "See our study of tax rates."' in reasons("tax")
-    assert 'lacks "rust" and has the excluded "study"' in reasons("tax rust -study")
+    assert "excluded by study and lacks rust" in reasons("tax rust -study")
     assert 'found in "See our study of tax rates."' in reasons("ta*', 'prefixes")
-    assert 'lacks "ru*" and has the excluded "stud*"' in reasons("ta* ru* -stud*', 'prefixes")
+    assert "excluded by stud* and lacks ru*" in reasons("ta* ru* -stud*', 'prefixes")
 
 
-@pytest.mark.parametrize(("option", "marked"), [("", ["pyth"]), (", 'prefixes'", ["Pythons", "pyth"])])
 @pytest.mark.parametrize("language", ["xpath", "xquery"])
-def test_a_prefix_highlights_whole_words(option, marked, language):
-    text, searches = "Pythons, CPython, pyth", passages.searches_in(f"/i[sx:search(., 'pyth*'{option})]", language)
-    assert [text[start:end] for start, end in passages.spans(text, searches)] == marked
+def test_a_prefix_highlights_whole_words(language):
+    text, searches = "Pythons, CPython, pyth", passages.searches_in("/i[sx:search(., 'pyth*')]", language)
+    assert [text[start:end] for start, end in passages.spans(text, searches)] == ["Pythons", "pyth"]
 
 
 def test_spans_are_the_wanted_terms_in_characters():
@@ -420,7 +395,6 @@ def test_spans_are_the_wanted_terms_in_characters():
 
 def test_letters_that_punctuation_parts_are_not_shown_for_the_term():
     assert _core.search_spans("関東、京都と東京", "東京") == [(6, 8)]
-    assert _core.search_spans("関東、京都", "東京") == [(1, 4)]  # what a search without the option has found
     broker = Broker()
     broker.register("s", "/t[sx:search(., '東京 OR 大阪', 'prefixes')]")
     assert '大阪"' in str(broker.explain("s", f"<t>関東、京都{'の' * 100}大阪</t>"))

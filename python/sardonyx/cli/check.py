@@ -10,6 +10,7 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.explanation import printable
 from sardonyx.model import Language, Subscription
+from sardonyx.subscriptions.upgrade import changed_searches
 from sardonyx.wording import counted
 
 
@@ -17,6 +18,9 @@ from sardonyx.wording import counted
 @common.sources_option("a folder of these, or a saved index", required=False)
 @common.query_options
 @common.reading_options
+@click.option("--upgrade", is_flag=True,
+              help="Also list the searches that earlier releases read differently. A saved index of theirs needs no "
+                   "option.")  # fmt: skip
 @click.option("--json", "as_json", is_flag=True, help="One JSON object per refusal instead of a line of text.")
 @click.argument("files", nargs=-1, type=common.SOURCES, metavar="[FILE]...")
 @click.pass_context
@@ -28,6 +32,7 @@ def check(
     namespaces: dict[str, str],
     ignore_namespaces: bool,
     limits: dict[str, str],
+    upgrade: bool,
     as_json: bool,
     files: tuple[Path, ...],
 ) -> None:
@@ -50,6 +55,9 @@ def check(
     with common.failures():
         settings = common.settings_from(limits=limits)
         population = common.load_population(given, namespaces, ignore_namespaces, settings, on_note=_print_note)
+    if upgrade or population.broker.index.recompiled:
+        for subscription_id, change in changed_searches(map(population.broker.__getitem__, population.broker)):
+            _print_note(f"subscription {subscription_id!r} has another meaning than before the upgrade: {change}")
     refused = population.report.refused
     for letter in refused:
         if as_json:

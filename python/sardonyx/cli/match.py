@@ -64,14 +64,25 @@ _SECTIONS = {
     "Subscriptions": ("--subscriptions", "--query", "--language", "--namespace", "--ignore-namespaces"),
     "Documents": ("--profile", "--record", "--record-ids", "--extract", "--stream", "--dtd"),
     "Joins and time": ("--timestamp", "--until", "--arrival"),
-    "Output": ("--json", "--nodes", "--field", "--fields", "--field-language", "--output", "--explode", "--overwrite"),
+    "Output": (
+        "--json",
+        "--nodes",
+        "--hits",
+        "--field",
+        "--fields",
+        "--field-language",
+        "--output",
+        "--explode",
+        "--overwrite",
+    ),
 }
 _JSON_LINES = """
 \b
 With --json each line has at least the keys of one of these
   {"document_id": "a.xml", "subscription_id": "7"}
       a notification; for a transformation it has a "result", which is XML
-      text, with --nodes it has "nodes", and with --field "fields"
+      text, with --nodes it has "nodes", with --hits "hits", and with --field
+      "fields"
   {"document_id": "a.xml", "fields": {"total": 12.50}}
       with --field, a document that satisfies no filter or transformation
   {"document_id": "b.xml", "documents": ["a.xml", "b.xml"],
@@ -106,6 +117,7 @@ With --json each line has at least the keys of one of these
                    "(the slow reference implementation).  [default: inverted]")  # fmt: skip
 @click.option("--threads", type=click.IntRange(1, 1024), help="Threads to match with.  [default: all CPUs]")
 @click.option("--nodes", is_flag=True, help="Also show what each filter selected.")
+@click.option("--hits", is_flag=True, help="Also show the terms that sx:search found, each with a passage.")
 @FIELD
 @FIELDS_FILE
 @FIELD_LANGUAGE
@@ -136,6 +148,7 @@ def match(
     matcher: MatcherName | None,
     threads: int | None,
     nodes: bool,
+    hits: bool,
     field_specs: dict[str, tuple[str, str]],
     fields_path: Path | None,
     field_language: str | None,
@@ -194,7 +207,7 @@ def match(
     if explode is not None and table_path is None:
         raise click.UsageError("--explode is for the table of --output.")
     with common.failures(), ExitStack() as files:
-        settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads)
+        settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads, hits=hits or None)
         profile = load_profile(profile_name)
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
         fields = fields_of(field_specs, fields_path, prefixes, ignore_namespaces, field_language)
@@ -219,7 +232,7 @@ def match(
             from sardonyx.cli.match_text import NodeList, ResultTable  # Rich is slow to import
 
             table = ResultTable(index, has_results, fields.names if fields else (), only_results=write is not None)
-            output = NodeList(index) if nodes else table
+            output = NodeList(index) if nodes or settings.hits else table
         clock = clock_of(timestamp, time_zone, settings, prefixes, ignore_namespaces)
         joiner = Joiner(population.broker, clock, timestamp, time_zone) if stats["joins"] else None
         if timestamp is not None and joiner is None:

@@ -15,7 +15,7 @@ from sardonyx.cli import common
 from sardonyx.cli.matched import Matched
 from sardonyx.explanation import printable
 from sardonyx.joins.outline import outline_of
-from sardonyx.model import DeadLetter, Notification, join_fields_as_text
+from sardonyx.model import DeadLetter, Hit, Notification, join_fields_as_text
 from sardonyx.reports import MatchResult
 from sardonyx.wording import counted
 
@@ -142,7 +142,7 @@ class ResultTable(_Text):
 
 
 class NodeList(_Text):
-    """A list: below each document its subscriptions, and below these the nodes with line, path and value."""
+    """A list: below each document its subscriptions, and below these their hits and their nodes."""
 
     def _show_joined(self, joined: Notification) -> None:
         self._line(0, Text(self._happened(joined), "bold"))
@@ -152,11 +152,18 @@ class NodeList(_Text):
     def _show(self, matched: Matched) -> None:
         found = matched.by_row()
         for row, values in enumerate(matched.values):
-            if (selections := matched.selections.get(row, [])) or values:
-                self._show_document(_title(matched, row), values, selections, found[row])
+            selections = matched.selections.get(row) or [MatchResult(who, ()) for who in found[row]]
+            if selections or values:
+                hits = matched.hits[row] if matched.hits else {}
+                self._show_document(_title(matched, row), values, selections, found[row], hits)
 
     def _show_document(
-        self, name: str, values: dict[str, str | None], selections: list[MatchResult], texts: dict[str, str | None]
+        self,
+        name: str,
+        values: dict[str, str | None],
+        selections: list[MatchResult],
+        texts: dict[str, str | None],
+        hits: dict[str, tuple[Hit, ...]],
     ) -> None:
         self._line(0, Text(printable(name), "bold"))
         for field, content in values.items():
@@ -165,6 +172,12 @@ class NodeList(_Text):
             self._line(1, Text(printable(selection.subscription_id), "green"))
             if (text := texts.get(selection.subscription_id)) is not None:
                 self._line(2, _shown(text))
+            for hit in hits.get(selection.subscription_id, ()):
+                self._line(2, Text(printable(f"{hit.term}: {hit.count} in {hit.node or 'a string'}")))
+                before, term, after = map(
+                    printable, (hit.passage[: hit.start], hit.passage[hit.start : hit.end], hit.passage[hit.end :])
+                )
+                self._line(3, Text.assemble((before, "dim"), (term, "bold"), (after, "dim")))
             for node in selection.nodes:
                 self._line(2, Text(f"line {node.line}: {printable(node.path)}"))
                 value = Text(printable(" ".join(node.value.split())), "dim", no_wrap=True, overflow="ellipsis")

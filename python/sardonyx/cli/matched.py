@@ -20,8 +20,8 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.file_batches import DOCUMENTS, Batch
 from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.payloads import sorted_matches, subscription_lists
-from sardonyx.model import DeadLetter, Document
-from sardonyx.reports import MatchReport, MatchResult, omitted_nodes
+from sardonyx.model import DeadLetter, Document, Hit
+from sardonyx.reports import MATCHES_SCHEMA, MatchReport, MatchResult, omitted_nodes
 from sardonyx.subscriptions.unreadable import UnreadableTally
 from sardonyx.tables.converter import document_letters, document_rows, field_tally, parsed_rows
 from sardonyx.tables.texts import as_texts
@@ -83,11 +83,17 @@ class Matched:
         found: dict[int, dict[str, str | None]] = defaultdict(dict)
         if only_results and self.report.matches["result"].null_count == self.report.matches.num_rows:
             return found
-        rows, ids, results = (self.matches.drop_null() if only_results else self.matches).columns
+        matches = self.matches.select(MATCHES_SCHEMA.names)
+        rows, ids, results = (matches.drop_null() if only_results else matches).columns
         texts, ids = results.dictionary.to_pylist(), ids.dictionary_decode()
         for row, who, text in zip(rows.to_pylist(), ids.to_pylist(), results.indices.to_pylist(), strict=True):
             found[row][who] = None if text is None else texts[text]
         return found
+
+    @cached_property
+    def hits(self) -> list[dict[str, tuple[Hit, ...]]]:
+        """For each row, the hits by subscription; empty if none were asked for."""
+        return self.report._hits()
 
     def table(self) -> pa.Table:
         """The rows of `--output`: for each parsed document its id, its subscriptions and its fields."""
@@ -134,7 +140,7 @@ class BatchMatcher:
         self.now = now
         self.unreadable = UnreadableTally(broker.index)
         self.tally = None if fields is None else field_tally(fields, reader, "--namespace or --ignore-namespaces")
-        has_texts = nodes or broker.stats()["transformations"] > 0
+        has_texts = nodes or broker._settings.hits or broker.stats()["transformations"] > 0
         self._rows = DOCUMENTS if has_texts else min(max(_MOST_MATCHES // max(len(broker), 1), DOCUMENTS), _MOST_ROWS)
 
     def in_parts(self, batch: Batch) -> Iterator[Matched]:

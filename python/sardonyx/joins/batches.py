@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx.hits import HITS, with_hits
 from sardonyx.joins.output import JOIN_ERRORS, JoinOutput
 from sardonyx.joins.reception import Arrived
 from sardonyx.notification_ids import NotificationIds
@@ -26,7 +27,9 @@ _CONVERTED_TOGETHER = 16
 class BatchTables:
     """Collects the notifications, dead letters and derived documents of one call."""
 
-    def __init__(self, notification_ids: NotificationIds) -> None:
+    def __init__(self, notification_ids: NotificationIds, has_hits: bool) -> None:
+        self._has_hits = has_hits
+        self._schema = with_hits(NOTIFICATIONS_SCHEMA, has_hits)
         self._notification_ids = notification_ids
         self._notifications: list[pa.RecordBatch] = []
         self._unconverted: list[JoinOutput] = []
@@ -36,7 +39,7 @@ class BatchTables:
 
     def add_report(self, report: PublishReport) -> None:
         """Add the results of an earlier call."""
-        tables = as_tables(report)
+        tables = as_tables(report, self._has_hits)
         self._notifications += tables.notifications.to_batches()
         self._letters += tables.dead_letters.to_batches()
         self._derived += tables.derived.to_batches()
@@ -63,12 +66,11 @@ class BatchTables:
             "documents": pa.ListArray.from_arrays(pa.repeat(pa.scalar(0, pa.int32()), count + 1), names[:0]),
             "kind": pa.repeat("match", count),
         }
-        if "result" in matches.schema.names:
-            columns["result"] = matches["result"]
+        columns |= {name: matches[name] for name in ("result", "hits") if name in matches.schema.names}
         if uncertainties is not None:
             columns["uncertainty"] = uncertainties.take(rows)
         self._convert_joined()
-        self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **columns))
+        self._notifications.append(_batch(self._schema, **columns))
 
     def add_joined(self, output: JoinOutput, arrived: Arrived | None, matches: DerivedMatches) -> None:
         """Add the output of documents or of an advance, and the `matches` of what it published."""
@@ -90,7 +92,7 @@ class BatchTables:
 
     def _convert_joined(self) -> None:
         while self._unconverted:
-            self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **self._unconverted.pop(0).columns()))
+            self._notifications.append(_batch(self._schema, **self._unconverted.pop(0).columns()))
 
     def _add_errors(self, errors: pa.RecordBatch, ids: pa.Array) -> None:
         if errors.num_rows:
@@ -101,7 +103,7 @@ class BatchTables:
         """The report of a call that was given so many documents."""
         self._convert_joined()
         return PublishTables(
-            pa.Table.from_batches(self._notifications, NOTIFICATIONS_SCHEMA),
+            pa.Table.from_batches(self._notifications, self._schema),
             pa.Table.from_batches(self._letters, DEAD_LETTERS_SCHEMA),
             documents,
             self._repetitions,
@@ -109,10 +111,10 @@ class BatchTables:
         )
 
 
-def as_tables(report: PublishReport) -> PublishTables:
+def as_tables(report: PublishReport, has_hits: bool) -> PublishTables:
     """A report of Python objects as Arrow tables."""
     return PublishTables(
-        _table_of(report.notifications, NOTIFICATIONS_SCHEMA),
+        _table_of(report.notifications, with_hits(NOTIFICATIONS_SCHEMA, has_hits)),
         _table_of(report.dead_letters, DEAD_LETTERS_SCHEMA),
         report.documents,
         report.repetitions,
@@ -133,6 +135,8 @@ def _table_of(items: Sequence[Any], schema: pa.Schema) -> pa.Table:
 
     def column(field: pa.Field) -> pa.Array:
         values = [storable(getattr(item, field.name)) for item in items]
+        if field == HITS:
+            values = [list(map(asdict, hits)) for hits in values]
         if pa.types.is_dictionary(field.type):  # before version 25, PyArrow cannot build one of large strings directly
             return pa.array(values, field.type.value_type).dictionary_encode().cast(field.type)
         return pa.array(values, field.type)

@@ -62,6 +62,7 @@ class Matching(NamedTuple):
     matcher: str
     sharing: int
     routing: _core.Index | None
+    hits: bool
 
 
 class StreamSet(NamedTuple):

@@ -193,12 +193,13 @@ class JoinOutput(NamedTuple):
         return not (self.notifications.num_rows or self.derived.num_rows or self.errors.num_rows)
 
     def columns(self) -> dict[str, pa.Array]:
-        """The notifications, with a column for each field of `Notification`."""
+        """The notifications, with a column for each field of `Notification` that a join fills."""
         table, documents = self.notifications, self.notifications["document_ids"]
         # Every notification has at least one document; the offsets of a slice do not start at 0.
         last = documents.values.take(pc.subtract(documents.offsets[1:], pa.scalar(1, pa.int32())))
         renamed = {"document_id": last, "documents": documents, "due": table["time_us"]}
-        return {name: renamed[name] if name in renamed else table[name] for name in Notification.__slots__}
+        names = (name for name in Notification.__slots__ if name != "hits")
+        return {name: renamed[name] if name in renamed else table[name] for name in names}
 
     def derived_uncertainties(self) -> pa.Array:
         """For each derived document, the `uncertainty` of the notification that has published it."""
@@ -283,4 +284,4 @@ def _notifications(table: pa.RecordBatch) -> list[Notification]:
     tuples = [tuple(ids[start:end]) for start, end in pairwise(ends)]
     last_ids = [own[-1] for own in tuples]
     xml = [texts[-1 if text is None else text] for text in results.indices.to_pylist()]
-    return from_rows(zip(last_ids, *columns, xml, tuples, kinds, due, keys, uncertainties, strict=False))
+    return from_rows(zip(last_ids, *columns, xml, tuples, kinds, due, keys, uncertainties, repeat(()), strict=False))

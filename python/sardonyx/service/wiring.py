@@ -101,7 +101,7 @@ class Stages:
         self.channels.context.pair_of = self.facts.pair_of
         self.channels.context.searches_of = self.facts.searches_of
         self.channels.context.name_of = self.facts.name_of
-        self.channels.context.passage_of = self.facts.passage_of
+        self.channels.context.hits_of = self.facts.hits_of
         self.channels.context.links_for = lambda endpoint: LinkSigner(
             store, self.channels.base_url, endpoint.row, clock.now()
         )

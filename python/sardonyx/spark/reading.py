@@ -46,6 +46,7 @@ def read(
     fields: Fields | Mapping[str, FieldSpec] | str | os.PathLike[str] | None = None,
     *,
     subscriptions: Any = None,
+    hits: bool = False,
     explode: str | None = None,
     record: str | None = None,
     streaming: bool = False,
@@ -76,9 +77,10 @@ def read(
     Your `record` splits a row like a file. A table's column `stream` counts only without that argument.
 
     **Rows.** There is a row for each document, with its `document_id` and its fields. With `subscriptions`, there is a
-    row for each notification instead, which adds `subscription_id`, `notification_id` and `result`. `explode` repeats
-    a row for each element of an array. As in `sardonyx convert`, an id is the path as you gave it, then `!/` and the
-    member of an archive, then `@` and the byte offset of a record. `path_column` names a column for the file's path.
+    row for each notification instead, which adds `subscription_id`, `notification_id` and `result`, and on request
+    `hits`, as in `Matcher`. `explode` repeats a row for each element of an array.
+    As in `sardonyx convert`, an id is the path as you gave it, then `!/` and the member of an archive, then `@` and the
+    byte offset of a record. `path_column` names a column for the file's path.
     `partition_columns` adds the values of folders such as `day=2026-05-01`, by name and SQL type: `{"day": "date"}`.
 
     **Errors.** Each error of a file, document, subscription or value is an extra row without fields. Its `error_column`
@@ -120,7 +122,7 @@ def read(
     if not isinstance(filesystem, FileSystem | None):
         raise SettingsError("filesystem must be one of pyarrow.fs; for fsspec, use PyFileSystem(FSSpecHandler(...))")
     file_columns, has_paths = FileColumns(path_column, partition_columns or {}), bool(path_column or partition_columns)
-    layout = FlatRows(typed, explode, subscriptions is not None, error_column, has_paths)
+    layout = FlatRows(typed, explode, subscriptions is not None, error_column, has_paths, hits)
     spark, limits = spark or SparkSession.active(), given_limits(limits)
     options = {name: str(value) for name, value in (options or {}).items()}
     files = GivenPaths(spark, paths, options, filesystem, streaming)
@@ -138,7 +140,9 @@ def read(
         match = MatchTask(IndexReference(limits), fields=typed, first_documents=sys.maxsize)
     else:
         population = for_column(subscriptions, limits=limits, spark=spark)
-        match = Matcher(population, limits, notification_ids, files=files.file_ids())._task(spark, None, typed, None)
+        match = Matcher(population, limits, notification_ids, files=files.file_ids())._task(
+            spark, None, typed, None, hits
+        )
     task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
     if task.warns_in_rows:
         logging.getLogger("sardonyx").warning(

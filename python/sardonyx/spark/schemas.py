@@ -11,6 +11,7 @@ from sardonyx.fields import Fields
 __all__ = [
     "FIELD_ERRORS",
     "FILE_PATH",
+    "HITS",
     "JOINED",
     "JOINED_IN_FULL",
     "KIND_AND_DUE",
@@ -71,11 +72,14 @@ def field_types(schema: pa.Schema) -> StructType:
     return _struct(*((field.name, _spark_type(field.type)) for field in schema))
 
 
-def matches_type(fields: Fields | None) -> StructType:
+def matches_type(fields: Fields | None, has_hits: bool = False) -> StructType:
     """The type of a matcher column: `MATCHES`, and with fields also the members `fields` and `field_errors`."""
+    members = list(MATCHES)
+    if has_hits:
+        members[0] = StructField("notifications", ArrayType(_struct(*_NOTIFICATION, ("hits", HITS))))
     if fields is None:
-        return MATCHES
-    return StructType([*MATCHES, *_struct(("fields", field_types(fields.schema)), ("field_errors", FIELD_ERRORS))])
+        return StructType(members)
+    return StructType([*members, *_struct(("fields", field_types(fields.schema)), ("field_errors", FIELD_ERRORS))])
 
 
 def read_type(fields: Fields) -> StructType:
@@ -93,6 +97,19 @@ REASON = _struct(("kind", _STRING), ("message", _STRING), ("line", _LONG), ("col
 """Why a document or a query failed: one of `sardonyx.errors.KINDS`, what is wrong, and where, from 1."""
 
 _NOTIFICATION = (("subscription_id", _STRING), ("notification_id", _STRING), ("result", _STRING))
+_INTEGER = types.IntegerType()
+HITS = ArrayType(
+    _struct(
+        ("term", _STRING),
+        ("node", _STRING),
+        ("count", _INTEGER),
+        ("passage", _STRING),
+        ("start", _INTEGER),
+        ("end", _INTEGER),
+    )
+)
+"""`Notification.hits`."""
+
 _UNDECIDED = ArrayType(_struct(("subscription_id", _STRING), *((field.name, field.dataType) for field in REASON)))
 
 MATCHES = _struct(("notifications", ArrayType(_struct(*_NOTIFICATION))), ("error", REASON), ("undecided", _UNDECIDED))

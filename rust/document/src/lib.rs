@@ -51,7 +51,7 @@ pub use error::{DocumentError, DocumentErrorKind};
 pub use extents::{Extents, Source};
 pub use json::{JSON_ROOT, JsonLayout, is_json, json_strings};
 pub use limits::{Doctype, Limits};
-pub use location::{Locator, position_of};
+pub use location::{Locator, NodePaths, position_of};
 pub use parsed::Parsed;
 pub use parser::{Content, Parser, parse, parse_count, parse_str};
 pub use scopes::Scope;

@@ -31,6 +31,13 @@ pub struct Locator<'d> {
     extents: Option<Extents<'d>>,
     /// Byte offsets at which lines start, but the first.
     line_starts: Vec<usize>,
+    paths: NodePaths<'d>,
+}
+
+/// The paths of many nodes of one document.
+#[derive(Debug)]
+pub struct NodePaths<'d> {
+    document: &'d Document,
     /// For the children met: position and number among the siblings that the same step would name.
     positions: HashMap<NodeId, (u32, u32), FixedState>,
 }
@@ -43,7 +50,7 @@ impl<'d> Locator<'d> {
             .filter(|at| bytes[*at] == b'\n' || bytes.get(at + 1) != Some(&b'\n'))
             .map(|at| at + 1)
             .collect();
-        Locator { document, source, extents: None, line_starts, positions: HashMap::default() }
+        Locator { document, source, extents: None, line_starts, paths: NodePaths::new(document) }
     }
 
     /// Where a node begins and ends in the input, see [`Extents::of`].
@@ -55,6 +62,18 @@ impl<'d> Locator<'d> {
     pub fn line(&self, node: NodeId) -> usize {
         let offset = self.document.node(node).offset as usize;
         self.line_starts.partition_point(|start| *start <= offset) + 1
+    }
+
+    /// See [`NodePaths::path`].
+    pub fn path(&mut self, node: NodeId) -> String {
+        self.paths.path(node)
+    }
+}
+
+impl<'d> NodePaths<'d> {
+    /// Those of a document.
+    pub fn new(document: &'d Document) -> Self {
+        NodePaths { document, positions: HashMap::default() }
     }
 
     /// The path of a node from the document node, such as `/nitf/head/title[1]/text()`.

@@ -4,6 +4,7 @@ mod batch;
 pub(crate) mod conversion_errors;
 mod explanations;
 mod first_nodes;
+mod hits;
 mod matching;
 pub(crate) mod parts;
 mod relative_paths;
@@ -38,6 +39,7 @@ use sardonyx_index::matcher::SizeLimit;
 use sardonyx_index::population::Merging;
 use sardonyx_index::segment::mmap::Access;
 use sardonyx_query::ir::alternatives;
+use sardonyx_query::library::search::ParsedSearches;
 use sardonyx_query::lint::misleading::Usage;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_transform::segment::{CompileOptions, Strategy};
@@ -60,6 +62,7 @@ pub(crate) struct Index {
     parsers: Parsers,
     first_nodes: FirstNodes,
     relative_paths: RelativePathWatch,
+    searches: ParsedSearches,
     origin: Option<Origin>,
     documents: AtomicU64,
 }
@@ -117,6 +120,7 @@ impl Index {
             parsers,
             first_nodes: FirstNodes::default(),
             relative_paths: RelativePathWatch::default(),
+            searches: ParsedSearches::default(),
             origin,
             documents: AtomicU64::new(0),
         }
@@ -587,7 +591,7 @@ impl Index {
 
     #[pyo3(signature = (
         payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None,
-        trees=None, fields=None, size_limit=None, checker=None
+        trees=None, fields=None, size_limit=None, checker=None, hits=false
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn match_batch<'py>(
@@ -605,8 +609,9 @@ impl Index {
         fields: Option<&FieldReader>,
         size_limit: Option<usize>,
         checker: Option<&conversion_errors::ConversionChecker>,
+        hits: bool,
     ) -> PyResult<Bound<'py, PyTuple>> {
-        let also = Also { routing, fields, checker, joins: None };
+        let also = Also { routing, fields, checker, joins: None, hits };
         let matcher = Matcher::named(matcher)?;
         let batch = Batch::new(payloads, streams, arrivals_us, trees);
         let size_limit = size_limit.map(SizeLimit::new);

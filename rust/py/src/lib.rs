@@ -97,8 +97,11 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(notifications::document_notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(search::visible_text, module)?)?;
+    module.add_function(wrap_pyfunction!(search::search_passage, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_spans, module)?)?;
     module.add_function(wrap_pyfunction!(search::searches, module)?)?;
+    module.add_function(wrap_pyfunction!(search::search_by_field, module)?)?;
+    module.add_function(wrap_pyfunction!(search::search_change, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_habit, module)?)?;
     module.add_function(wrap_pyfunction!(texts::concatenated, module)?)?;
     module.add_function(wrap_pyfunction!(texts::json_texts, module)?)?;

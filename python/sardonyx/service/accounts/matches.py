@@ -127,5 +127,5 @@ def _match(
         link=outside_link(context, item) or None,
         fields=fields,
         doubts=doubts,
-        searches=searches,
+        searches=item.searches or searches,
     )

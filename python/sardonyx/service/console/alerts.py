@@ -437,7 +437,7 @@ class Form:
             with account.metered():
                 found = answer.backtest = account.backtest(draft, area=area, payloads=False)
                 words = alert.words if isinstance(alert, Alert) else ""
-                answer.previews = list(previews(account, found.documents[:_SHOWN], words))
+                answer.previews = list(previews(account, found.documents[:_SHOWN], draft, words))
                 misleading = cautions(alone(account, draft), "draft", draft.query)
                 if isinstance(alert, Rule):
                     answer.rule, answer.hints = alert, [*remarks(account, draft, found), *misleading, *ignored]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -11,10 +11,11 @@ from markupsafe import Markup
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_text
 from sardonyx.inputs.feeds import entry_content
+from sardonyx.model import Document, Hit, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import marked
-from sardonyx.service.delivery.passages import passage, passage_in_fields, spans
+from sardonyx.service.delivery.passages import hits_in, passage, search_for, spans
 from sardonyx.service.delivery.text import cut, plain, readable
 from sardonyx.store.records import StoredDocument
 
@@ -34,27 +35,34 @@ class Preview:
     passage: Markup
 
 
-def previews(account: Account, documents: Iterable[StoredDocument], words: str) -> Iterator[Preview]:
+def previews(
+    account: Account, documents: Iterable[StoredDocument], draft: Subscription, words: str
+) -> Iterator[Preview]:
     """The documents that a search has found; without `words`, a rule. It loads one at a time."""
     for each in documents:
         stored = account.document(each.number) if each.size <= _LARGEST_BYTES else None
         title, shown = None, ""
+        terms = words
         if stored is not None and stored.payload is not None:
+            hits = hits_in(Document("", stored.payload), draft, account.broker_settings) if words else ()
+            terms = search_for(hits) or words
             with suppress(DocumentError):
-                title, shown = _title_and_passage(account.profile(each.stream), stored.payload, words)
+                title, shown = _title_and_passage(account.profile(each.stream), stored.payload, terms, hits)
         title = cut(plain(title or each.document_id), _CHARACTERS)
-        yield Preview(each, marked(title, [words]), marked(shown, [words]))
+        yield Preview(each, marked(title, [terms]), marked(shown, [terms]))
 
 
-def _title_and_passage(profile: Profile | None, payload: bytes, words: str) -> tuple[str | None, str]:
+def _title_and_passage(
+    profile: Profile | None, payload: bytes, words: str, hits: Sequence[Hit]
+) -> tuple[str | None, str]:
     profile = profile or Profile.of_document(payload) or Profile.load("cap")
     if (entry := entry_content(payload)) is not None:
-        profile, title, text = Profile.of_feed(payload) or profile, entry.title, plain(entry.text or "")
+        title, text = entry.title, plain(entry.text or "")
     else:
         facts = profile.facts(payload)
         fields = "" if words else " · ".join(map(": ".join, facts.fields))
         text = plain("\n".join(facts.paragraphs) or fields or readable(as_text(payload)))
         title = facts.headline or facts.title
     is_in_text = spans(f"{title or ''}\n{text}", [words])
-    found = passage(text, [words]) if is_in_text else passage_in_fields(profile, payload, [words])
+    found = passage(text, [words]) if is_in_text or not hits else plain(hits[0].passage)
     return title, found or cut(" ".join(text.split()), _CHARACTERS)

@@ -16,6 +16,7 @@ from pydantic import Field
 from pydantic_core import to_json
 
 from sardonyx.errors import SettingsError
+from sardonyx.model import Hit
 from sardonyx.profiles import Facts
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts import registry
@@ -226,8 +227,8 @@ class TransportContext:
     """What has changed or held, for the default result of a join with `NEXT` or `WHERE`. It blocks."""
     searches_of: Callable[[str | None, str], tuple[str, ...]] = lambda *_: ()
     """What a subscription of a tenant or the operator looks for with `sx:search`. It blocks."""
-    passage_of: Callable[[str | None, StoredNotification, Sequence[str]], str] = lambda *_: ""
-    """The line in which some searches match a feed's entry, in any of its fields. It blocks."""
+    hits_of: Callable[[str | None, StoredNotification], tuple[Hit, ...]] = lambda *_: ()
+    """The terms that a notification's filter finds in its document. It blocks."""
     name_of: Callable[[str | None, str], str | None] = lambda *_: None
     """The display name of a subscription of a tenant or the operator, if it has one. It blocks."""
     links_for: Callable[[Endpoint], Callable[[StoredNotification], ReaderLinks | None]] = lambda _: lambda _: None

@@ -15,7 +15,7 @@ from sardonyx.inputs.feeds import entry_content
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import ENTRIES, ROOTS, evaluate
 from sardonyx.joins.outline import outline_of
-from sardonyx.model import Document
+from sardonyx.model import Document, Hit
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.display import written
 from sardonyx.profiles.prose import with_bullets
@@ -26,7 +26,7 @@ from sardonyx.publishing.areas.selection import document_area, relevant_parts
 from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.contracts.transports import Pair
-from sardonyx.service.delivery.passages import passage_in_fields, searches_in
+from sardonyx.service.delivery.passages import hits_in, searches_in
 from sardonyx.service.delivery.text import cut
 from sardonyx.service.summaries.wording import Wording
 from sardonyx.service.tenants.registry import Tenants
@@ -97,14 +97,18 @@ class FactsReader:
             return ()
         return searches_in(known.subscription.query, known.subscription.language, known.subscription.namespaces)
 
-    def passage_of(self, tenant: str | None, notification: StoredNotification, searches: Sequence[str]) -> str:
-        """Where searches match in a feed's entry, also outside the text of its facts: in its content or a category."""
-        if (found := self._document_of(tenant, notification)) is not None:
-            *_, payload = found
-            with suppress(DocumentError):  # `facts_of` logs it
-                if (profile := Profile.of_feed(payload)) is not None:
-                    return passage_in_fields(profile, payload, searches)
-        return ""
+    def hits_of(self, tenant: str | None, notification: StoredNotification) -> tuple[Hit, ...]:
+        """The hits of a notification's filter as it is now; none if its document is gone or very large."""
+        known = self._subscription(tenant, notification.subscription_id)
+        if known is None or (owner := self._tenants.get(tenant)) is None:
+            return ()
+        queries = Queries(self._store, scope=owner.scope)
+        if queries.document_size(notification.document) > _RECOGNISED_BYTES:
+            return ()
+        if (payload := _payload(queries, notification)) is None:
+            return ()
+        settings = self._tenants.budget(owner.scope.stored(notification.subscription_id), len(payload))
+        return hits_in(Document("", payload, arrival=notification.notified_at), known.subscription, settings)
 
     def has_known_format(self, stream: str | None) -> bool:
         """Whether a stream has a profile or feeds, which read the ids of its documents. It does not block."""
@@ -131,13 +135,7 @@ class FactsReader:
             self._is_chosen(tenant, notification) or queries.document_size(notification.document) > _RECOGNISED_BYTES
         ):
             return None
-        payload = notification.payload  # what a join published has no number
-        if (
-            payload is None
-            and notification.document is not None
-            and (document := queries.document(notification.document))
-        ):
-            payload = document.payload
+        payload = _payload(queries, notification)
         if payload is None or (is_unknown and (profile := _recognised(payload)) is None):
             return None
         return queries, profile, payload
@@ -266,6 +264,13 @@ class FactsReader:
         ]
         lines += [f"And {len(shown) - _PARTS:,} more."] if len(shown) > _PARTS else []
         return replace(first, paragraphs=(*first.paragraphs, *lines))
+
+
+def _payload(queries: Queries, notification: StoredNotification) -> bytes | None:
+    if notification.payload is not None or notification.document is None:  # what a join published has no number
+        return notification.payload
+    document = queries.document(notification.document)
+    return None if document is None else document.payload
 
 
 def _recognised(payload: bytes) -> Profile | None:

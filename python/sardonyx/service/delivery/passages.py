@@ -1,26 +1,24 @@
-"""The passage of a text in which a subscription's `sx:search` finds its words."""
+"""The terms and the passage that a message shows of what `sx:search` has found."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, cast
+from dataclasses import replace
+from typing import cast
 
 from sardonyx import _core
-from sardonyx.errors import SardonyxError
-from sardonyx.model import Language, Namespaces, Subscription
-from sardonyx.profiles import Profile
-from sardonyx.service.delivery.text import plain
+from sardonyx.broker import QuietBroker
+from sardonyx.model import FILTER_LANGUAGES, Document, Hit, Language, Namespaces, Subscription
+from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions import lookups, tabular
 
-__all__ = ["MOST_SEARCHES", "passage", "passage_in_fields", "searches_in", "spans"]
+__all__ = ["MOST_SEARCHES", "hits_in", "passage", "search_for", "searches_in", "spans"]
 
 MOST_SEARCHES = 10
 """Searches whose words are highlighted in one text."""
 _START_CHARACTERS = 150
 """A match within these needs no passage: every excerpt begins with them."""
-_AROUND_CHARACTERS = 90
 
 
 def searches_in(query: str, language: str = "xpath", namespaces: Namespaces | None = None) -> tuple[str, ...]:
@@ -34,7 +32,7 @@ def searches_in(query: str, language: str = "xpath", namespaces: Namespaces | No
     if (translated := lookups.translate(query, language)) is not None:
         query = translated.stand_in
     table = tabular.table_of([Subscription("1", query, cast("Language", language), namespaces, ignore_namespaces=True)])
-    return tuple(dict.fromkeys(_core.searches(table)))[:MOST_SEARCHES]
+    return tuple(dict.fromkeys(search for search, _ in _core.searches(table)))[:MOST_SEARCHES]
 
 
 def spans(text: str, searches: Sequence[str]) -> list[tuple[int, int]]:
@@ -50,28 +48,21 @@ def spans(text: str, searches: Sequence[str]) -> list[tuple[int, int]]:
     return disjoint
 
 
-def passage_in_fields(profile: Profile, payload: bytes, searches: Sequence[str]) -> str:
-    """The passage in the first of a profile's searched fields that has a match; empty if there is none."""
-    if (search := profile.search) is None:
-        return ""
-    fields = " | ".join(f"({search.within})/{path}" for path in _core.query_summary(search.text)["alternatives"])
-    try:
-        nodes: Any = _core.Document.parse(payload, {"json_documents": True}).evaluate(fields, profile.prefixes())
-    except SardonyxError:  # the message does without
-        return ""
-    texts = (plain(_core.visible_text(node["value"])) for node in nodes)
-    return next(filter(None, (passage(text, searches, is_shown=False) for text in texts)), "")
+def hits_in(document: Document, subscription: Subscription, settings: BrokerSettings) -> tuple[Hit, ...]:
+    """The hits of a filter in a document of any stream; none if it does not match, or cannot be decided here."""
+    if subscription.language not in FILTER_LANGUAGES:
+        return ()
+    broker = QuietBroker(settings, hits=True)
+    broker.register_many([replace(subscription, stream=None)], stored=True)
+    return next((each.hits for each in broker.publish(document)), ())
 
 
-def passage(text: str, searches: Sequence[str], *, is_shown: bool = True) -> str:
-    """One line around the first match in a plain text; empty if there is none, or a shown text begins with it."""
+def search_for(hits: Sequence[Hit]) -> str:
+    """A search for the terms of some hits."""
+    return " OR ".join(dict.fromkeys(f'"{hit.term}"' for hit in hits))
+
+
+def passage(text: str, searches: Sequence[str]) -> str:
+    """The passage of the first match in a plain text; empty if there is none, or every excerpt begins with it."""
     start, end = next(iter(spans(text, searches)), (0, 0))
-    if end <= (_START_CHARACTERS if is_shown else 0):
-        return ""
-    before = text[max(start - _AROUND_CHARACTERS, 0) : start]
-    after = text[end : end + _AROUND_CHARACTERS]
-    is_cut = end + len(after) < len(text)
-    if len(before) < start:
-        before = "… " + re.sub(r"\A\S*\s", "", before)  # no half words
-    after = re.sub(r"\s\S*\Z", "", after) if is_cut else after
-    return " ".join(f"{before}{text[start:end][:200]}{after}{' …' if is_cut else ''}".split())
+    return "" if end <= _START_CHARACTERS else _core.search_passage(text, start, end)

@@ -13,7 +13,6 @@ from datetime import timedelta
 from itertools import product
 from typing import Any
 
-from sardonyx._core import query_summary
 from sardonyx.errors import InvalidFieldError, SettingsError
 from sardonyx.model import FILTER_LANGUAGES, Language, Subscription
 from sardonyx.service.accounts import editing, endpoints
@@ -82,12 +81,11 @@ def alert_of(account: Account, known: StoredSubscription) -> Alert | None:
     if prefix_in(stored.subscription_id) or len(searches := searches_in(stored.query, stored.language)) != 1:
         return None
     formats = Formats.of(account.profile(stored.stream))
-    # If the filter ignores a `*`, the alert's words lack it, so that they mean the same when they are saved again.
-    summary = query_summary(stored.query, stored.language)
     language: Language = "xpath3" if stored.language == "xpath3" else "xpath"
-    written = [value for literal, value in summary["strings"] if literal in summary["searched"]]
-    for words, only_title, has_prefixes in product([*written[:1], searches[0]], (False, True), (True, False)):
-        alike = formats.subscription("", words, only_title, stored.stream, has_prefixes=has_prefixes, language=language)
+    for only_title, has_option in product((False, True), repeat=2):
+        alike = formats.subscription(
+            "", searches[0], only_title, stored.stream, has_option=has_option, language=language
+        )
         if stored.query == alike.query:
             return Alert(searches[0], stored.stream, only_title, known.area, formats.is_article_key(known.once_per))
     return None

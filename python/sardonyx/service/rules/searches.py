@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from sardonyx._core import search_habit, search_spans
+from sardonyx._core import search_by_field, search_habit
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Language, Subscription
@@ -42,9 +42,9 @@ def read_words(typed: str) -> str:
     if not words:
         raise InvalidFieldError("type the words to look for")
     try:
-        search_spans("", words)
+        search_by_field(words, [])
     except ValueError as error:
-        raise InvalidFieldError(re.sub(r"[;:] use contains\(\).*", "", str(error))) from None
+        raise InvalidFieldError(str(error)) from None
     return words
 
 
@@ -97,17 +97,17 @@ class Formats:
         only_title: bool,
         stream: str | None,
         *,
-        has_prefixes: bool = True,
+        has_option: bool = False,
         language: Language = "xpath",
     ) -> Subscription:
         """The filter for the result of `read_words`.
 
-        Saved alerts may lack the option `prefixes`, or have the `language` xpath3.
+        Saved alerts may have the option `prefixes`, or have the `language` xpath3.
 
         >>> Formats.of(Profile.load("cap")).subscription("a", "storm", True, None).query
-        "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm', 'prefixes')]"
+        "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm')]"
         """
-        arguments = literal(words, language) + (", 'prefixes'" if has_prefixes else "")
+        arguments = literal(words, language) + (", 'prefixes'" if has_option else "")
         query = "\n| ".join(
             f"{each.within}[sx:search({each.title if only_title else each.text}, {arguments})]"
             for each in self.searches

@@ -31,7 +31,7 @@ from sardonyx.spark.column.streams import input_streams, warn_without_stream
 from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
 from sardonyx.spark.column.times import time_columns
 from sardonyx.spark.column.udf import column_function
-from sardonyx.spark.schemas import MATCHES, REASON
+from sardonyx.spark.schemas import REASON
 
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
 
@@ -108,6 +108,7 @@ class Matcher:
         stream: str | Column | None = None,
         arrival: str | Column | datetime | None = None,
         fields: GivenFields = None,
+        hits: bool = False,
     ) -> Column:
         """A column with the notifications of each document, or its error; docs/guides/spark.md describes its members.
 
@@ -120,6 +121,7 @@ class Matcher:
         `fields` is a `sardonyx.Fields`, its mapping or its local YAML file. These typed values are read in the same
         parse, into the members `fields` and `field_errors`; a wrong field raises `SettingsError`, and the logger
         `sardonyx` names a field that is in no document of a task. Without subscriptions, use `field_reader`.
+        With `hits`, each notification has the member `hits`: an array of structs with the fields of `sardonyx.Hit`.
 
         The column is non-deterministic, so Spark evaluates it once for each action, even if you filter by it. Create it
         in an earlier `select`: used twice in one `select`, it matches twice, and Spark refuses it inside an aggregate.
@@ -130,7 +132,7 @@ class Matcher:
         if document_id is None and len(self):
             raise TypeError("document_id is missing: name the column of ids, on which notification ids depend")
         names = sf.lit("") if document_id is None else document_id
-        return self._column(payload, names, stream, arrival, fields=given_fields(fields))
+        return self._column(payload, names, stream, arrival, fields=given_fields(fields), hits=hits)
 
     def _column(
         self,
@@ -142,9 +144,12 @@ class Matcher:
         fields: Fields | None = None,
         findings: Accumulator[Any] | None = None,
         default_arrival: Column | None = None,
+        hits: bool = False,
     ) -> Column:
         times = _arrival_columns(arrival, sf.current_timestamp() if default_arrival is None else default_arrival)
-        task = replace(self._task(SparkSession.active(), profile, fields, findings), has_arrival_texts=len(times) > 1)
+        task = replace(
+            self._task(SparkSession.active(), profile, fields, findings, hits), has_arrival_texts=len(times) > 1
+        )
         if stream is None:
             warn_without_stream(self.generation)
             task = replace(task, streams={})
@@ -159,6 +164,7 @@ class Matcher:
         profile: Mapping[str, Any] | None,
         fields: Fields | None,
         findings: Accumulator[Any] | None,
+        hits: bool = False,
     ) -> MatchTask:
         return MatchTask(
             self.index.reference(spark),
@@ -168,6 +174,7 @@ class Matcher:
             findings=findings,
             streams=input_streams(self.generation),
             areas=self._population.areas,
+            has_hits=hits,
         )
 
     @staticmethod
@@ -177,19 +184,21 @@ class Matcher:
         warns = task.profile is not None or has_findings
         return WrappedTask(logging_on_driver(task, spark), task.kind) if warns else task
 
-    def register(self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None) -> None:
+    def register(
+        self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None, hits: bool = False
+    ) -> None:
         """Make the column available to Spark SQL as a temporary function.
 
         It is called as `name(payload, document_id[, stream[, arrival]])`, where `arrival` is `unix_micros()` of a
         timestamp. Without one, each task reads the clock.
         It belongs to `spark` (default: the active session), and replaces a function of that name. Id and stream must be
-        strings or integers; other arguments fail the query with `SettingsError`. `fields` is as for the column.
+        strings or integers; other arguments fail the query with `SettingsError`. The keywords are the column's.
 
             matcher("subscriptions.yaml").register("matches")
             spark.sql("SELECT id, inline(m.notifications) FROM (SELECT id, matches(payload, id) AS m FROM orders)")
         """
         session = spark or SparkSession.active()
-        task = self._task(session, None, given_fields(fields), findings=None)
+        task = self._task(session, None, given_fields(fields), findings=None, hits=hits)
         session.udf.register(name, column_function(self._logging(task, session)))
 
 
@@ -226,8 +235,9 @@ def notification_rows(documents: DataFrame, matches: str = "matches") -> DataFra
     """
     if unanalysed.may_be_in_flow(documents):
         return unanalysed.notifications(documents, quoted(matches))
-    added = MATCHES["notifications"].dataType.elementType.names  # type: ignore[attr-defined]
-    fields = _field_names(_column_type(documents, matches))
+    members = _column_type(documents, matches)
+    added = members["notifications"].dataType.elementType.names  # type: ignore[attr-defined]
+    fields = _field_names(members)
     taken = {name.lower() for name in (*added, *documents.columns) if name != matches}
     if both := [name for name in fields if name.lower() in taken]:
         raise SettingsError(f"field {both[0]!r}: notification rows have a column of this name already; rename one")

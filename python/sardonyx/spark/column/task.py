@@ -26,7 +26,7 @@ from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import FIRST_DOCUMENTS, Tables, answers, with_errors
 from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.large_rows import warn_of_large_rows
-from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type, read_type
+from sardonyx.spark.schemas import WITNESSES, arrow_type, matches_type, read_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, as_type, row_bytes, spans, structs
 from sardonyx.subscriptions.streams import StreamTally
 
@@ -44,7 +44,7 @@ times, and each subscription has its own copy of a shared result."""
 MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
 """The same whatever the limits: Arrow strings and Spark rows end at 2 GiB."""
 
-_MATCHES, _WITNESSES = arrow_type(MATCHES), arrow_type(WITNESSES)
+_WITNESSES = arrow_type(WITNESSES)
 _ARGUMENTS = ("payload", "document_id", "stream")
 _NO_WITNESS_BYTES = 9
 """The encoded witnesses of a document that has none are only its digest and the form of its time."""
@@ -99,11 +99,12 @@ class MatchTask:
     areas: SubscriptionAreas | None = None
     first_documents: int = FIRST_DOCUMENTS
     """The most documents in the first call of the core, before the size of their results is known."""
+    has_hits: bool = False
 
     @property
     def kind(self) -> StructType:
         """The struct's type."""
-        return matches_type(self.fields)
+        return matches_type(self.fields, self.has_hits)
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Match all batches of one task."""
@@ -127,7 +128,14 @@ class MatchTask:
             if self.streams and payloads.null_count < len(payloads):  # the row of an unreadable file has no stream
                 seen.update(name if name in self.streams else None for name in streams.unique().to_pylist())
             routing = None if check is None else check.index
-            match = partial(index.match_batch, streams=streams, routing=routing, arrivals_us=arrivals, fields=reader)
+            match = partial(
+                index.match_batch,
+                streams=streams,
+                routing=routing,
+                arrivals_us=arrivals,
+                fields=reader,
+                hits=self.has_hits,
+            )
             (matches, errors, *others), payloads, repairs = repairer.answer(payloads, match)
             repairer.count(repairs, documents.column("document_id"))
             if check is not None:
@@ -185,6 +193,9 @@ class MatchTask:
             ends = np.concatenate([[0], np.cumsum(row_bytes(matches, "result").to_numpy())])[starts]
         else:
             ends = starts * ROW_BYTES
+        if self.has_hits:
+            ends = ends + matches["hits"].offsets.to_numpy()[starts] * ROW_BYTES
+        members = arrow_type(matches_type(None, self.has_hits))
         whole, undecided = nested.faults(documents.num_rows, errors)
         for first, last in spans(ends, self.output_bytes):
             within = matches.slice(starts[first], starts[last] - starts[first])
@@ -192,9 +203,9 @@ class MatchTask:
             if "result" in columns:
                 columns["result"] = columns["result"].dictionary_decode()
             rows, offsets = pa.record_batch(columns), starts[first : last + 1] - starts[first]
-            notifications = nested.lists(offsets, rows, _MATCHES["notifications"].type)
+            notifications = nested.lists(offsets, rows, members["notifications"].type)
             parts = [notifications, whole.slice(first, last - first), undecided.slice(first, last - first)]
-            yield pa.StructArray.from_arrays(parts, fields=list(_MATCHES))
+            yield pa.StructArray.from_arrays(parts, fields=list(members))
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,6 +64,7 @@ def match_each_batch(
     arrival: str | Column | datetime | None = None,
     allow_empty_subscriptions: bool = False,
     fields: GivenFields = None,
+    hits: bool = False,
     with_kind: bool | None = None,
     with_uncertainty: bool | None = None,
     on_batch: Callable[[BatchReport], None] | None = None,
@@ -89,7 +90,8 @@ def match_each_batch(
     `write_joined(joined, batch_id)` gets the rows of joins, if there are any. The join state is kept below
     `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless it
     began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters, such as
-    `fields`, are those of `matcher` and `Matcher`. Without `write_joined`, the first batch of a new checkpoint raises
+    `fields` and `hits`, are those of `matcher` and `Matcher`.
+    Without `write_joined`, the first batch of a new checkpoint raises
     `SettingsError` for a join. Later a join is refused with a warning, and the other subscriptions go on.
 
     While a Kafka source with `maxOffsetsPerTrigger` catches up, joins wait for its slowest partition. If the stream
@@ -142,7 +144,7 @@ def match_each_batch(
     options = JoinOptions(settings, joins_on, with_kind, with_uncertainty)
     opened = open_checkpoint(place, followed, options, allow_state_loss=allow_state_loss)
     readers = OwnReaders(SourceState(place.folder, place.logs))
-    column = MatchColumn(columns, arrival, typed_fields)
+    column = MatchColumn(columns, arrival, typed_fields, hits=hits)
     handler = CallbackHandler(column, readers, write, write_joined, on_batch, reads_headers=is_kafka)
     each = EachBatch(opened, followed, columns, options, handler, notification_ids, is_remote=uses_connect())
     opened.mark_new()

@@ -92,11 +92,13 @@ class MatchColumn:
         fields: Fields | None,
         profile: Mapping[str, Any] | None = None,
         findings: Accumulator[Any] | None = None,
+        hits: bool = False,
     ) -> None:
         """A pipeline has a `profile`, and collects `findings` on fields, repairs and streams for whole batches."""
         self._columns = columns
         self.arrival = arrival
         self.fields = fields
+        self._hits = hits
         self.profile = profile
         self.findings = findings
         self._made: tuple[tuple[Matcher, SparkSession], DocumentColumns, Column] | None = None
@@ -117,7 +119,7 @@ class MatchColumn:
             name = named.document_id
             if not batch.has_plain_positions:
                 name = identity(batch.joined.documents, name, matcher)
-            column = matcher._column(named.payload, name, named.stream, *options)
+            column = matcher._column(named.payload, name, named.stream, *options, hits=self._hits)
             self._made = key, named, column.alias("matches")
         return self._made[2]
 

@@ -10,7 +10,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.exploding import Explosion, beside_parents
 from sardonyx.inputs.file_batches import escaped
-from sardonyx.spark.schemas import FILE_PATH, REASON, arrow_type, field_types
+from sardonyx.spark.schemas import FILE_PATH, HITS, REASON, arrow_type, field_types
 from sardonyx.spark.worker import structs
 
 __all__ = ["FlatRows"]
@@ -32,15 +32,21 @@ class FlatRows:
         has_subscriptions: bool,
         error_column: str,
         has_paths: bool = False,
+        has_hits: bool = False,
     ) -> None:
         """Raises `SettingsError` for a wrong `explode`, and if two columns would have one name."""
-        keys = ["document_id", *[FILE_PATH] * has_paths, *(_NOTIFICATION if has_subscriptions else ())]
+        self._notification = [*_NOTIFICATION, *["hits"] * has_hits] if has_subscriptions else []
+        keys = ["document_id", *[FILE_PATH] * has_paths, *self._notification]
         self._explosion = Explosion(() if fields is None else fields._columns, explode, keys, "the rows have")
         self._field_names = [] if fields is None else fields.schema.names
         self._has_subscriptions, self.error_column = has_subscriptions, error_column
         if error_column.lower() in map(str.lower, [*keys, *self._explosion.schema.names]):
             raise SettingsError(f"the rows have a column {error_column!r} already; choose another error_column")
-        columns = [*((key, pa.string()) for key in keys), *self._explosion.schema, (error_column, _ERROR)]
+        columns = [
+            *((key, arrow_type(HITS) if key == "hits" else pa.string()) for key in keys),
+            *self._explosion.schema,
+            (error_column, _ERROR),
+        ]
         self.schema = field_types(pa.schema(columns))
         """Spark's type of the rows."""
         self._type = arrow_type(self.schema)
@@ -71,7 +77,7 @@ class FlatRows:
             yield table
             return
         for rows, notifications in _with_elements(table, matches.field("notifications")):
-            yield pa.table([*rows.columns, *notifications.flatten()], [*rows.column_names, *_NOTIFICATION])
+            yield pa.table([*rows.columns, *notifications.flatten()], [*rows.column_names, *self._notification])
 
     def _error_rows(self, keys: pa.Table, errors: pa.StructArray) -> pa.RecordBatch:
         reasons = pa.record_batch(errors.flatten(), schema=pa.schema(errors.type))

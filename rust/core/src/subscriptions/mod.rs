@@ -20,7 +20,7 @@ pub use decompose::{Decomposed, decompose};
 pub use interest::{Interest, RoutingFilter, deciding_needs, interest_of};
 pub use register::{Language, Refusal, Refused, SubscriptionSpec, panic_message};
 pub use saved::{Loading, Origin};
-pub use searches::searches;
+pub use searches::{DerivedFilters, searches};
 pub use unindexed::Unindexed;
 
 use sardonyx_index::population::{CapacityError, PopulationSegment};

@@ -1,17 +1,21 @@
 //! What a subscription looks for with `sx:search`, for showing where a document has it.
 
 use super::register::{Language, SubscriptionSpec};
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
 use sardonyx_query::ir::cells::{Constant, Expr, ExprId, Function};
 use sardonyx_query::ir::symbols::Symbols;
-use sardonyx_query::library::search::{PREFIXES, Search};
 use sardonyx_query::syntax::xpath::parser::{self, Parser, QueryLimits};
 use sardonyx_query::syntax::xquery::ast as tree;
 use sardonyx_query::syntax::xscl::ast::Select;
 use sardonyx_query::syntax::{xquery, xscl};
+use sardonyx_transform::DerivedFilter;
+use sardonyx_transform::segment::Subscription;
+use std::sync::Arc;
 
-/// The search of each call of `sx:search` in a subscription, as it would be written with the option for prefixes; none if
-/// the subscription would be refused.
-pub fn searches(given: &SubscriptionSpec<'_>) -> Vec<String> {
+/// The search of each call of `sx:search` in a subscription, and whether the call has a third argument; none if the
+/// subscription would be refused.
+pub fn searches(given: &SubscriptionSpec<'_>) -> Vec<(String, bool)> {
     let (mut found, limits) = (Vec::new(), QueryLimits::STORED);
     let filter =
         parser::StaticContext { namespaces: given.namespaces, ignore_namespaces: given.ignore_namespaces, limits };
@@ -43,12 +47,35 @@ pub fn searches(given: &SubscriptionSpec<'_>) -> Vec<String> {
 }
 
 /// The search of a call, given the literals behind its first argument.
-fn with_prefixes<'t>(mut literals: impl Iterator<Item = &'t str>) -> Option<String> {
-    let search = literals.next()?;
-    Some(if literals.next() == Some(PREFIXES) { search.to_owned() } else { Search::without_stars(search) })
+fn of_call<'t>(mut literals: impl Iterator<Item = &'t str>) -> Option<(String, bool)> {
+    Some((literals.next()?.to_owned(), literals.next().is_some_and(|option| !option.is_empty())))
 }
 
-fn in_filter(text: &str, context: &parser::StaticContext<'_>, found: &mut Vec<String>) {
+/// The filters of the transformations that have a search, which lead to the hits of their conditions.
+#[derive(Debug, Default)]
+pub struct DerivedFilters {
+    known: HashMap<Arc<str>, Option<(Vec<DerivedFilter>, Symbols)>, RandomState>,
+}
+
+impl DerivedFilters {
+    /// Those of a subscription, with their symbols. All subscriptions must be of one view.
+    pub fn of(&mut self, subscription: &Subscription) -> Option<&(Vec<DerivedFilter>, Symbols)> {
+        let derive = || {
+            let namespaces = Vec::from_iter(subscription.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)));
+            let context = xquery::parser::StaticContext { namespaces: &namespaces, limits: QueryLimits::STORED };
+            let module = xquery::parser::parse(&subscription.query, &context).ok()?;
+            let mut symbols = Symbols::default();
+            Some((sardonyx_transform::filters_of(&module, &mut symbols)?, symbols))
+        };
+        subscription
+            .query
+            .contains("search")
+            .then(|| self.known.entry(subscription.id.clone()).or_insert_with(derive))?
+            .as_ref()
+    }
+}
+
+fn in_filter(text: &str, context: &parser::StaticContext<'_>, found: &mut Vec<(String, bool)>) {
     let mut parser = Parser::for_joins();
     let Ok(parsed) = parser.parse(text, context, &mut Symbols::default()) else { return };
     let query = parsed.query();
@@ -60,15 +87,15 @@ fn in_filter(text: &str, context: &parser::StaticContext<'_>, found: &mut Vec<St
         if let Some(Expr::Call(Function::Search, arguments) | Expr::Apply(Function::Search, arguments)) =
             query.as_expr(id)
         {
-            found.extend(with_prefixes(query.list(arguments).skip(1).filter_map(literal)));
+            found.extend(of_call(query.list(arguments).skip(1).filter_map(literal)));
         }
     }
 }
 
-fn in_tree(expr: &tree::Expr, found: &mut Vec<String>) {
+fn in_tree(expr: &tree::Expr, found: &mut Vec<(String, bool)>) {
     expr.operands_ref().into_iter().for_each(|(operand, _)| in_tree(operand, found));
     if let tree::Expr::Call(Function::Search, arguments) = expr {
-        found.extend(with_prefixes(arguments.iter().skip(1).filter_map(|argument| match argument {
+        found.extend(of_call(arguments.iter().skip(1).filter_map(|argument| match argument {
             tree::Expr::Literal(tree::Literal::String(text)) => Some(&**text),
             _ => None,
         })));

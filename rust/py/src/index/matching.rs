@@ -2,6 +2,7 @@
 
 use super::Index;
 use super::conversion_errors::{ConversionChecker, Reported, reported};
+use super::hits::{DocumentHits, HitColumn};
 use crate::arrow::Row;
 use crate::document::MatchedNode;
 use crate::errors::{Failed, Fields, arrow_error};
@@ -15,7 +16,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyString;
 use sardonyx_core::conversion_errors::{self, Findings};
 use sardonyx_core::fields::{Batch, Place};
-use sardonyx_core::subscriptions::View;
+use sardonyx_core::subscriptions::{DerivedFilters, View};
 use sardonyx_document::{Document, Locator, Parsed, Source};
 use sardonyx_index::Snapshot;
 use sardonyx_index::budget::Budget;
@@ -59,11 +60,21 @@ pub(crate) struct Also<'a> {
     pub(crate) checker: Option<&'a ConversionChecker>,
     /// The session whose joins will get the documents.
     pub(crate) joins: Option<&'a Session>,
+    /// Whether the table of matches gets the column `hits`.
+    pub(crate) hits: bool,
 }
 
 /// What is found out about a document of a batch: matches, results of transformations, the targets that want it, its
-/// fields, what joins need of it, and its unreadable values.
-type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Place>, Option<Extraction>, Option<Box<Findings>>);
+/// fields, what joins need of it, its unreadable values, and its hits.
+type Found = (
+    Matches,
+    Vec<Transformed>,
+    Option<Matches>,
+    Option<Place>,
+    Option<Extraction>,
+    Option<Box<Findings>>,
+    Option<Box<DocumentHits>>,
+);
 
 /// The tables of a batch, how many rows they cover, what joins need of each readable document, with its row, and the
 /// documents with unreadable values.
@@ -279,7 +290,7 @@ impl Index {
         threads: usize,
         matcher: Matcher,
         sharing: u64,
-        Also { routing, fields: field_reader, checker, joins }: Also<'_>,
+        Also { routing, fields: field_reader, checker, joins, hits: has_hits }: Also<'_>,
         size_limit: Option<&SizeLimit>,
     ) -> Result<Matched, Failed> {
         let limits = self.transform_limits().shared_by(sharing);
@@ -300,25 +311,36 @@ impl Index {
                     fields.as_ref().map(Batch::reader),
                     joins.map(|_| view.joins.worker()),
                     conversion_errors::Worker::default(),
+                    DerivedFilters::default(),
                 )
             },
-            |(worker, transformers, router, reader, joiner, checking), document, stream| {
+            |(worker, transformers, router, reader, joiner, checking, derived), document, stream| {
                 self.relative_paths.see(document, stream);
                 let routed = routes.as_ref().zip(router.as_mut());
                 let wanted = routed.map(|((routing, snapshot), own)| routing.route(own, snapshot, document, stream));
                 let matches = self.matchers.match_document(worker, snapshot, document, stream, sharing);
                 let place = reader.as_mut().map(|reader| reader.read(document, limits));
                 let transformed = transformations.transform(transformers, document, limits);
+                let hits = has_hits.then(|| {
+                    Box::new(self.hits(
+                        view,
+                        derived,
+                        (document, stream),
+                        (&matches, &transformed),
+                        limits.output_bytes,
+                    ))
+                });
                 if let Some(size_limit) = size_limit {
-                    size_limit.add(size_of_answer(&matches, &transformed, transformations, stream));
+                    let hit_bytes = hits.as_ref().map_or(0, |hits| hits.bytes as usize);
+                    size_limit.add(hit_bytes + size_of_answer(&matches, &transformed, transformations, stream));
                 }
                 let extract = joins
                     .zip(joiner.as_mut())
                     .map(|(session, own)| session.extract(&view.joins, own, document, stream));
                 let findings = checker.and_then(|checker| checker.find(checking, document, stream));
-                (matches, transformed, wanted, place, extract, findings)
+                (matches, transformed, wanted, place, extract, findings, hits)
             },
-            |(worker, transformers, router, reader, joiner, _)| {
+            |(worker, transformers, router, reader, joiner, ..)| {
                 if let Some(own) = joiner {
                     view.joins.return_worker(own);
                 }
@@ -340,6 +362,7 @@ impl Index {
         let mut wanted_by = routes.as_ref().map(|(_, snapshot)| MatchTable::new(snapshot));
         let mut places = vec![None; field_reader.map_or(0, |_| rows.len())];
         let mut unreadable = Vec::new();
+        let mut hit_column = has_hits.then(HitColumn::default);
         let mut errors = ErrorTable::default();
         let mut extracts = Vec::with_capacity(joins.map_or(0, |_| rows.len()));
         let mut outcomes = outcomes.into_iter();
@@ -357,7 +380,11 @@ impl Index {
                 }
             };
             match outcome {
-                Some(Ok((matches, transformed, wanted, place, extract, findings))) => {
+                Some(Ok((matches, transformed, wanted, place, extract, findings, hits))) => {
+                    if let Some((column, hits)) = hit_column.as_mut().zip(hits) {
+                        hits.failure.iter().for_each(|(id, fields)| errors.add(number, Some(id), fields));
+                        column.add(*hits);
+                    }
                     unreadable.extend(findings.map(|findings| reported(number as usize, *findings)));
                     extracts.extend(extract.map(|extract| (number, extract)));
                     if place.is_some() {
@@ -381,6 +408,10 @@ impl Index {
         }
         let matches = table.finish(threads).map_err(arrow_error)?;
         let matches = if transformations.is_empty() { matches } else { results.join(&matches).map_err(arrow_error)? };
+        let matches = match hit_column {
+            Some(column) => column.join(&matches).map_err(arrow_error)?,
+            None => matches,
+        };
         let mut tables = vec![matches, errors.finish().map_err(arrow_error)?];
         tables.extend(wanted_by.map(|table| table.finish(threads)).transpose().map_err(arrow_error)?);
         if let Some((reader, fields)) = field_reader.zip(fields) {

@@ -10,9 +10,9 @@ use pyo3::prelude::*;
 use sardonyx_core::subscriptions::View;
 use sardonyx_join::engine::session::{BatchOptions, ExtractedBatch};
 
-/// The arguments `matcher`, `sharing` and `routing` of `Index.match_batch`.
+/// The arguments `matcher`, `sharing`, `routing` and `hits` of `Index.match_batch`.
 #[derive(FromPyObject)]
-pub(super) struct Matching(String, u64, Option<Py<Index>>);
+pub(super) struct Matching(String, u64, Option<Py<Index>>, bool);
 
 impl JoinState {
     /// Publishes documents, and gives the tables of `Index.match_batch` too. Only these report what cannot be parsed.
@@ -23,11 +23,16 @@ impl JoinState {
         columns: &Columns,
         threads: usize,
         how: BatchOptions,
-        Matching(matcher, sharing, routing): &Matching,
+        Matching(matcher, sharing, routing, hits): &Matching,
     ) -> Result<(Published, Vec<RecordBatch>), Failed> {
         let matcher = Matcher::named(matcher)?;
-        let also =
-            Also { routing: routing.as_ref().map(Py::get), fields: None, checker: None, joins: Some(&self.session) };
+        let also = Also {
+            routing: routing.as_ref().map(Py::get),
+            fields: None,
+            checker: None,
+            joins: Some(&self.session),
+            hits: *hits,
+        };
         let rows = columns.rows()?;
         let given = columns.given_of(&rows, None)?;
         let take_apart = |view: &View| match index.match_inputs(view, &rows, threads, matcher, *sharing, also, None) {

@@ -4,7 +4,6 @@ use super::value::{NodeList, NodeRef};
 use super::{Context, Evaluation, Evaluator};
 use crate::ir::cells::{ExprId, Function, Function as F, ListId, Type};
 use crate::library::function_groups::{xpath1_booleans, xpath1_numbers, xpath1_strings, xpath3_functions};
-use crate::library::search::Reading;
 use crate::library::xpath1_number::round;
 use crate::library::{Atomic, Environment, Failure, Item, Outcome, Sequence, Text, regex, search, single, text};
 use hashbrown::HashMap;
@@ -76,13 +75,16 @@ impl<'d> Evaluation<'_, 'd> {
             }
             Function::Search => {
                 let wanted = self.text(arguments, 1, context)?;
-                let option = self.flags(arguments, 2, context)?;
-                let words = self.searched_words(self.argument(arguments, 0), Reading::of_option(&option), context)?;
+                let words = self.searched_words(self.argument(arguments, 0), context)?;
                 let Evaluator { searched, meter, .. } = &mut *self.evaluator;
                 match wanted {
-                    Text::Borrowed(wanted) => searched.satisfy(&words, wanted, &option, meter)?,
-                    _ => search::satisfies(&words, &wanted, &option, meter)?,
+                    Text::Borrowed(wanted) => searched.satisfy(&words, wanted, meter)?,
+                    _ => search::satisfies(&words, &wanted, meter)?,
                 }
+            }
+            Function::HasPattern => {
+                let (words, pattern) = (self.text(arguments, 0, context)?, self.text(arguments, 1, context)?);
+                search::patterns::is_found(&words, &pattern, &mut self.evaluator.meter)?
             }
             Function::Lang => {
                 let wanted = self.text(arguments, 0, context)?;
@@ -94,8 +96,8 @@ impl<'d> Evaluation<'_, 'd> {
         })
     }
 
-    /// The words that `sx:search` sees in the value of an expression of any type.
-    fn searched_words(&mut self, expr: ExprId, reading: Reading, context: Context) -> Outcome<Text<'d>> {
+    /// What `sx:search` reads of the value of an expression of any type.
+    pub(super) fn searched_items(&mut self, expr: ExprId, context: Context) -> Outcome<Sequence<'d>> {
         let mut items = Sequence::new();
         match self.type_of(expr) {
             Type::NodeSet => {
@@ -109,12 +111,16 @@ impl<'d> Evaluation<'_, 'd> {
             kind if kind.is_sequence() => items = self.sequence(expr, context)?,
             _ => items = single(Atomic::String(self.string(expr, context)?)),
         }
+        Ok(items)
+    }
+
+    /// The words that `sx:search` sees in that value.
+    fn searched_words(&mut self, expr: ExprId, context: Context) -> Outcome<Text<'d>> {
+        let items = self.searched_items(expr, context)?;
         let (document, evaluator) = (self.document, &mut *self.evaluator);
-        evaluator.searched.words(
-            &items,
-            reading,
-            &mut Environment { document, meter: &mut evaluator.meter, now: document.now() },
-        )
+        evaluator
+            .searched
+            .words(&items, &mut Environment { document, meter: &mut evaluator.meter, now: document.now() })
     }
 
     fn find(&mut self, text: &str, part: &str) -> Outcome<Option<usize>> {
@@ -207,10 +213,7 @@ impl<'d> Evaluation<'_, 'd> {
                 };
                 node.map_or(Ok(Text::Borrowed("")), |node| self.name_of(function, node))
             }
-            Function::SearchedWords => self.searched_words(self.argument(arguments, 0), Reading::Loose, context),
-            Function::StrictlySearchedWords => {
-                self.searched_words(self.argument(arguments, 0), Reading::Strict, context)
-            }
+            Function::SearchedWords => self.searched_words(self.argument(arguments, 0), context),
             Function::Concat => {
                 let mut joined = String::new();
                 for argument in self.query.list(arguments) {

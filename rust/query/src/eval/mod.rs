@@ -14,6 +14,7 @@ mod axes;
 mod compare;
 mod derived;
 mod functions;
+mod hits;
 mod lists;
 mod memo;
 mod operators;

@@ -171,7 +171,7 @@ functions! {
     FormatDate = "format-date", 2..=2, NotNumeric;
     FormatTime = "format-time", 2..=2, NotNumeric;
     FormatDateTime = "format-dateTime", 2..=2, NotNumeric;
-    StrictlySearchedWords = "sx:strictly-searched-words", 1..=1, String, INTERNAL;
+    HasPattern = "sx:has-pattern", 2..=2, Boolean, INTERNAL;
     Fails = "sx:fails", 1..=1, Boolean, INTERNAL;
     GroupLeaders = "sx:group-leaders", 1..=MANY, Any, INTERNAL;
     SortedPositions = "sx:sorted-positions", 2..=MANY, Any, INTERNAL;

@@ -11,7 +11,7 @@ use super::function::{Function, Function as F};
 macro_rules! xpath1_booleans {
     () => {
         F::True | F::False | F::Boolean | F::Exists | F::Not | F::StartsWith | F::EndsWith | F::Contains | F::Matches
-        | F::ContainsWords | F::Search
+        | F::ContainsWords | F::Search | F::HasPattern
     };
 }
 
@@ -27,7 +27,7 @@ macro_rules! xpath1_numbers {
 #[rustfmt::skip]
 macro_rules! xpath1_strings {
     () => {
-        F::LocalName | F::NamespaceUri | F::Name | F::SearchedWords | F::StrictlySearchedWords | F::Concat | F::String
+        F::LocalName | F::NamespaceUri | F::Name | F::SearchedWords | F::Concat | F::String
         | F::SubstringBefore | F::SubstringAfter | F::Substring | F::NormalizeSpace | F::LowerCase | F::UpperCase
         | F::Fold | F::Words | F::Translate | F::Replace
     };

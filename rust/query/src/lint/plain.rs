@@ -7,7 +7,6 @@ use super::misleading::value_named;
 use super::searches;
 use crate::ir::cells::Axis;
 use crate::library::ArithmeticOp;
-use crate::library::search::PREFIXES;
 use crate::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Function, Literal, NodeTest, Part, Path, Step};
 
 /// Whether it is certain that an expression gets no warning.
@@ -46,9 +45,7 @@ impl Place {
                 _ => self.is_number(a) && self.is_number(b),
             },
             Expr::Call(Search, arguments) => {
-                let has_prefixes = arguments.get(2).and_then(string) == Some(PREFIXES);
-                self.is_plain(&arguments[0])
-                    && string(&arguments[1]).is_some_and(|text| searches::is_plain(text, has_prefixes))
+                self.is_plain(&arguments[0]) && string(&arguments[1]).is_some_and(searches::is_plain)
             }
             Expr::Sequence(members)
             | Expr::Call(

@@ -3,12 +3,12 @@
 use super::suggestions::of_some;
 use crate::ir::cells::{Expr, ExprId, NONE, PathStart};
 use crate::ir::display::Printer;
-use crate::library::search::{PREFIXES, QUOTES, Search, Term, stem};
+use crate::library::search::{self, QUOTES, Search, Term, is_only_a_word, patterns};
 use crate::library::text::{lost_symbols, words};
 use std::mem::{replace, take};
 use std::ops::Range;
 
-const SEPARATORS: [char; 6] = [',', ';', '|', '，', '；', '、'];
+const SEPARATORS: [char; 5] = [',', ';', '，', '；', '、'];
 const MINUS_SIGNS: [char; 4] = ['!', '–', '—', '−'];
 const FIELDS: [&str; 15] = [
     "allintitle",
@@ -31,52 +31,66 @@ const FIELDS: [&str; 15] = [
 const FIELD_TAGS: [&str; 9] = ["ab", "au", "mesh", "mh", "ti", "tiab", "title", "title/abstract", "tw"];
 
 const LIST: &str = "needs all the words of a list, unless OR stands between them";
-const SMALL_OPERATOR: &str = "knows OR, AND and NOT only in capitals, and in small letters needs them as words";
-const PROXIMITY: &str = "has no operator for words that are near each other, and needs it as a word";
 const EXCLUSION: &str = "leaves a word out only if a plain - stands directly before it";
 const FIELD: &str = "has no names of fields such as title:, site: or [tiab], and needs them as words";
 const SINGLE_QUOTES: &str = "needs double quotation marks around a phrase";
 
-/// What a call of `sx:search` misleads its author about, and what to write.
-pub(super) fn warning(printer: Printer<'_>, call: ExprId) -> Option<String> {
+/// The nodes and the search of a call, unless it is certain that no lint has anything to say about it.
+fn arguments<'p>(printer: Printer<'p>, call: ExprId) -> Option<(ExprId, &'p str)> {
     let (Expr::Call(_, list) | Expr::Apply(_, list)) = printer.query.expr(call) else { return None };
     let mut arguments = printer.query.list(list);
-    let (nodes, text) = (arguments.next()?, printer.string(arguments.next()?)?);
-    let has_prefixes = arguments.next().and_then(|option| printer.string(option)) == Some(PREFIXES);
-    if is_plain(text, has_prefixes) {
-        return None;
-    }
+    Some((arguments.next()?, printer.string(arguments.next()?)?)).filter(|(_, text)| !is_plain(text))
+}
+
+/// Why the search of a call is ambiguous, and what to write.
+pub(super) fn refusal(printer: Printer<'_>, call: ExprId) -> Option<String> {
+    let (_, text) = arguments(printer, call)?;
+    search::parse(text, &[]).ok()?.doubt.map(|doubt| format!("sx:search(): {doubt}"))
+}
+
+/// What a call of `sx:search` misleads its author about, and what to write.
+pub(super) fn warning(printer: Printer<'_>, call: ExprId) -> Option<String> {
+    let (nodes, text) = arguments(printer, call)?;
     let search = Search::parse(text).ok()?;
-    let terms = search.terms();
-    let prefix = terms.iter().find(|term| stem(term.written).is_some());
-    let spelled = |text: &str| {
-        let option = if has_prefixes || prefix.is_some() { format!(", '{PREFIXES}'") } else { String::new() };
-        format!("sx:search({}, {}{option})", printer.text(nodes), literal(text))
-    };
     if let Some((cause, meant)) = habit(text, &search) {
-        let remedy = match cause {
-            FIELD => ", with the path of the field as the first argument",
-            SMALL_OPERATOR => ", or put the word in quotation marks to find it",
-            _ => "",
-        };
-        return Some(format!("sx:search() {cause}: write `{}`{remedy}", spelled(&meant)));
+        let remedy = if cause == FIELD { ", with the path of the field as the first argument" } else { "" };
+        return Some(format!(
+            "sx:search() {cause}: write `sx:search({}, {})`{remedy}",
+            printer.text(nodes),
+            literal(&meant)
+        ));
     }
-    let ignored = |lost: &str, term: &Term<'_>| {
-        format!("sx:search() ignores {lost:?} and searches {:?} as {:?}", term.written, term.pattern.trim())
-    };
-    if let Some(term) = prefix.filter(|_| !has_prefixes) {
-        return Some(format!("{}: prefixes need an option; write `{}`", ignored("*", term), spelled(text)));
-    }
-    terms.iter().find_map(|term| {
+    search.terms().into_iter().find_map(|(term, _)| {
         // `+word` is needed, as every word is.
         let word = term.written.strip_prefix('+').filter(|word| word.starts_with(char::is_alphabetic));
         let word = word.unwrap_or(term.written);
-        let lost = lost_symbols(stem(word).unwrap_or(word))?;
-        Some(match &*lost {
-            "*" => format!("{}: a `*` can only end a word or a phrase; use matches() for patterns", ignored("*", term)),
-            _ => format!("{}: {}", ignored(&lost, term), for_symbols(printer, nodes, word)),
-        })
+        let lost = lost_by_search(word)?;
+        let remedy = match &*lost {
+            "*" => "a `*` can only end a word; use matches() for patterns".to_owned(),
+            _ => for_symbols(printer, nodes, word),
+        };
+        Some(format!(
+            "sx:search() ignores {lost:?} and searches {:?} as {:?}: {remedy}",
+            term.written,
+            term.pattern.trim()
+        ))
     })
+}
+
+/// The symbols of a term that a search ignores. Those within a word, as in `CYP2D6*4`, are in the texts too.
+fn lost_by_search(term: &str) -> Option<String> {
+    let mut rest = term.to_owned();
+    for (span, _) in patterns::specials(term).collect::<Vec<_>>().into_iter().rev() {
+        // The charge of an ion decides whether the digit before it is lost.
+        if !rest[span.clone()].starts_with('⁺') {
+            rest.replace_range(span, " ");
+        }
+    }
+    let is_allele =
+        |at: usize| rest[..at].ends_with(char::is_alphanumeric) && rest[at + 1..].starts_with(char::is_numeric);
+    let rest: String =
+        rest.char_indices().map(|(at, found)| if found == '*' && is_allele(at) { ' ' } else { found }).collect();
+    lost_symbols(&rest).map(|lost| lost.replace('⁺', "")).filter(|lost| !lost.is_empty())
 }
 
 /// The same for a phrase of `sx:contains-words`.
@@ -87,11 +101,9 @@ pub(super) fn phrase_warning(printer: Printer<'_>, nodes: ExprId, text: &str) ->
         return Some(format!("{text:?} has no word, so sx:contains-words() never finds it: {remedy}"));
     }
     let lost = lost_symbols(text)?;
-    let remedy = match stem(text) {
-        Some(_) if lost == "*" => {
-            format!("write `sx:search({}, {}, '{PREFIXES}')`", printer.text(nodes), literal(&format!("\"{text}\"")))
-        }
-        _ => for_symbols(printer, nodes, text),
+    let remedy = match lost_by_search(text) {
+        None => format!("write `sx:search({}, {})`", printer.text(nodes), literal(&format!("\"{text}\""))),
+        Some(_) => for_symbols(printer, nodes, text),
     };
     Some(format!("sx:contains-words() ignores {lost:?} and searches {text:?} as {:?}: {remedy}", searched.trim()))
 }
@@ -115,24 +127,17 @@ fn literal(text: &str) -> String {
     }
 }
 
-/// Whether a search has only words and operators that work, as nearly all have. It allocates nothing.
-pub(super) fn is_plain(text: &str, has_prefixes: bool) -> bool {
-    text.split([' ', '"', '(', ')']).all(|word| {
-        let letters = if has_prefixes { word.strip_suffix('*').unwrap_or(word) } else { word };
+/// Whether a search has only words and operators that are certain, as nearly all have. It allocates nothing.
+pub(super) fn is_plain(text: &str) -> bool {
+    let words = || text.split([' ', '"', '(', ')']);
+    let has_exclusion = || words().any(|word| word == "NOT" || word.starts_with('-'));
+    words().all(|word| {
+        let letters = word.strip_prefix('-').unwrap_or(word);
+        let letters = letters.strip_suffix('*').unwrap_or(letters);
         letters.chars().all(|found| found.is_alphabetic() || found.is_ascii_digit() || found == '-')
-            && !matches!(word, "-" | "AROUND" | "NEAR")
-            && !is_proximity_operator(word)
-            && operator(word).is_none_or(|capitals| capitals == word)
-    })
-}
-
-/// Whether a word is an operator of other search boxes such as `NEAR`, `NEAR/2`, `NEAR2`, `ADJ3` or `adj3`.
-fn is_proximity_operator(word: &str) -> bool {
-    let name = word.trim_end_matches(|letter: char| letter.is_ascii_digit());
-    let has_distance = name.len() < word.len();
-    let name = name.strip_suffix('/').unwrap_or(name);
-    word.split('/').next() == Some("NEAR")
-        || (has_distance && ["NEAR", "ADJ"].iter().any(|known| known.eq_ignore_ascii_case(name)))
+            && !matches!(word, "-" | "AROUND")
+            && (matches!(word, "OR" | "AND" | "NOT") || is_only_a_word(letters))
+    }) && !(text.contains("OR") && has_exclusion())
 }
 
 /// Removes a field tag from the end of a word, as in `asthma[tiab]`.
@@ -143,11 +148,6 @@ fn without_field_tag(word: &str) -> Option<&str> {
         name.len() >= 2 && name.chars().all(|letter| letter.is_ascii_alphabetic() || matches!(letter, '/' | ':'));
     (is_name && (!before.is_empty() || FIELD_TAGS.iter().any(|known| known.eq_ignore_ascii_case(name))))
         .then_some(before)
-}
-
-/// The operator that a word is in capitals.
-fn operator(word: &str) -> Option<&'static str> {
-    ["OR", "AND", "NOT"].into_iter().find(|capitals| capitals.eq_ignore_ascii_case(word))
 }
 
 /// The first habit of other search boxes in a search, as the predicate of a sentence about searches here, and the search
@@ -239,7 +239,7 @@ fn grouped(search: &str, commas: &[usize]) -> String {
 /// A search that is written anew, term by term.
 struct Respelling<'r> {
     text: &'r str,
-    terms: &'r [&'r Term<'r>],
+    terms: &'r [(&'r Term<'r>, bool)],
     meant: String,
     /// Where it has an `OR` for a comma, in bytes; ascending.
     commas: Vec<usize>,
@@ -259,21 +259,20 @@ impl<'r> Respelling<'r> {
 
     /// Adds a term with what stands before it.
     fn term(&mut self, number: usize) {
-        let Term { written, is_quoted, .. } = *self.terms[number];
+        let Term { written, is_quoted, .. } = *self.terms[number].0;
         // Commas at its ends belong to the gaps.
         let rest = if is_quoted { written } else { written.trim_start_matches(SEPARATORS) };
         let word = if is_quoted { written } else { rest.trim_end_matches(SEPARATORS) };
-        let start = self.terms[number].start_in(self.text) + written.len() - rest.len();
-        self.gap(&self.text[self.end..start], number, !is_quoted && operator(word).is_some());
+        let start = self.terms[number].0.start_in(self.text) + written.len() - rest.len();
+        self.gap(&self.text[self.end..start], number);
         self.end = start + word.len();
         if is_quoted { self.meant.push_str(word) } else { self.word(word, number) }
     }
 
     /// Adds what stands between a term and the one before it.
-    fn gap(&mut self, gap: &str, number: usize, is_before_operator: bool) {
-        let has_operator =
-            gap.split([' ', '(', ')']).skip(1).any(|word| operator(word).is_some() || matches!(word, "|" | "||"));
-        let is_alike = number > 0 && self.terms[number - 1].is_wanted == self.terms[number].is_wanted;
+    fn gap(&mut self, gap: &str, number: usize) {
+        let has_operator = gap.contains(|found: char| found.is_alphabetic() || found == '|');
+        let is_alike = number > 0 && self.terms[number - 1].1 == self.terms[number].1;
         let bare = gap.trim_end_matches(QUOTES);
         if let Some(before) = bare.strip_suffix(MINUS_SIGNS).filter(|before| number == 0 || before.ends_with(' ')) {
             self.push(EXCLUSION, &format!("{before}-{}", &gap[bare.len()..]));
@@ -281,7 +280,7 @@ impl<'r> Respelling<'r> {
             self.push(EXCLUSION, &format!("{before} -{}", after.trim_start()));
         } else if let Some((before, after)) = gap.split_once(SEPARATORS)
             && is_alike
-            && !(has_operator || is_before_operator || self.is_in_phrase || gap.contains('-'))
+            && !(has_operator || self.is_in_phrase || gap.contains('-'))
         {
             self.commas.push(self.meant.len() + before.len() + 1);
             self.push(LIST, &format!("{before} OR {}", after.replace(SEPARATORS, "")));
@@ -292,23 +291,16 @@ impl<'r> Respelling<'r> {
 
     /// Adds a term without quotation marks.
     fn word(&mut self, mut word: &'r str, number: usize) {
-        let (has_before, has_after) = (number > 0, number + 1 < self.terms.len());
         let closes = |word: &str| word.trim_end_matches(SEPARATORS).ends_with(['\'', '’']);
         if self.is_in_phrase {
             self.is_in_phrase = !closes(word);
             return self.meant.extend([word.trim_end_matches(['\'', '’']), if self.is_in_phrase { "" } else { "\"" }]);
         }
         if let Some(first) = word.strip_prefix(['\'', '‘']).filter(|_| !closes(word))
-            && self.terms[number + 1..].iter().take(16).any(|term| closes(term.written))
+            && self.terms[number + 1..].iter().take(16).any(|(term, _)| closes(term.written))
         {
             self.is_in_phrase = true;
             return self.push(SINGLE_QUOTES, &format!("\"{first}"));
-        }
-        if let Some(capitals) = operator(word).filter(|capitals| has_after && (has_before || *capitals == "NOT")) {
-            return self.push(SMALL_OPERATOR, capitals);
-        }
-        if has_before && has_after && (is_proximity_operator(word) || word.starts_with("AROUND(")) {
-            return self.push(PROXIMITY, "AND");
         }
         if let Some(rest) = word.strip_prefix(MINUS_SIGNS).filter(|rest| rest.starts_with(char::is_alphanumeric)) {
             self.push(EXCLUSION, "-");
@@ -332,7 +324,7 @@ impl<'r> Respelling<'r> {
     fn list(&mut self, word: &str) {
         let is_digit = |found: char| found.is_ascii_digit();
         let separates = |(at, separator): (usize, &str)| {
-            separator == "|" || !(word[..at].ends_with(is_digit) && word[at + separator.len()..].starts_with(is_digit))
+            !(word[..at].ends_with(is_digit) && word[at + separator.len()..].starts_with(is_digit))
         };
         let members: Vec<&str> = word.split(SEPARATORS).filter(|member| !member.is_empty()).collect();
         if members.len() < 2 || !word.match_indices(SEPARATORS).any(separates) {

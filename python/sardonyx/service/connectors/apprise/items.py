@@ -15,7 +15,7 @@ from sardonyx.service.contracts.transports import ReaderLinks, TransportContext
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import with_labels
 from sardonyx.service.delivery.log import as_fields
-from sardonyx.service.delivery.passages import passage, spans
+from sardonyx.service.delivery.passages import passage, search_for, spans
 from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json, web_link
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
@@ -90,10 +90,12 @@ def item_of(
     if one_line(text) == one_line(title) and len(text) <= TITLE_CHARACTERS:  # as for an entry without a title
         text = ""
     is_hit = bool(searches) and has_link and not (shown.result or essential or facts.status)
-    matched = passage(plain(text), searches) if searches else ""
     # A transformation has chosen what its recipient may see of the document.
-    if searches and not (matched or shown.result is not None or spans(plain(f"{title}\n{text}"), searches)):
-        matched = context.passage_of(tenant, shown, searches)
+    hits = context.hits_of(tenant, shown) if searches and shown.result is None else ()
+    searches = (search_for(hits),) if hits else searches
+    matched = passage(plain(text), searches) if searches else ""
+    if hits and not (matched or spans(plain(f"{title}\n{text}"), searches)):
+        matched = plain(hits[0].passage)
     # More than is shown, so that the message says that it is shortened.
     text = excerpt(plain(text), 2 * TEXT_CHARACTERS, essential) if essential else text[: TEXT_CHARACTERS + 1]
     return Item(

@@ -3,11 +3,15 @@
 use super::{Explanation, shorten};
 use crate::eval::{NodeRef, Value};
 use crate::ir::cells::{Expr, ExprId, Function};
-use crate::library::search::{Search, visible_text, visible_text_of};
+use crate::library::search::{LocatedText, Passage, Search};
+use crate::library::{Meter, Outcome};
 
 /// Characters shown on each side of what was found.
 const AROUND: usize = 40;
-const TERMS_SHOWN: usize = 5;
+/// A list of causes or terms shows so many, and counts the others.
+const SHOWN: usize = 5;
+/// The alternatives within so many others are named without their causes.
+const MOST_DEPTH: usize = 2;
 /// A longer text is worth no more than this.
 const TEXT_BYTES: usize = 1 << 20;
 
@@ -18,46 +22,131 @@ impl Explanation<'_, '_, '_> {
             return None;
         };
         let (subject, search) = (self.query.list(list).next()?, self.query.list(list).nth(1)?);
-        let option = self.query.list(list).nth(2).map_or(Some(""), |option| self.printer.string(option))?;
-        let search = Search::parse_with(self.printer.string(search)?, option).ok()?;
+        let search = Search::parse(self.printer.string(search)?).ok()?;
         let value =
             self.run(|evaluator, query, constants| evaluator.evaluate_expr(query, subject, constants, context, 1, 1));
-        let mut text = String::new();
-        match value.ok()? {
+        let texts = match value.ok()? {
             Value::Nodes(nodes) if nodes.is_empty() => return self.values_seen(subject, &[context]),
             Value::Nodes(nodes) => {
                 let sizes = nodes.iter().map(|node| self.evaluator.string_value(*node).len());
                 if sizes.sum::<usize>() > TEXT_BYTES || nodes.iter().any(|node| node.is_namespace()) {
                     return None;
                 }
-                for node in nodes {
-                    text += &visible_text_of(self.evaluator.document(), node.id());
-                    text.push('\n');
-                }
+                nodes.iter().map(|node| LocatedText::of_node(self.evaluator.document(), node.id())).collect()
             }
-            Value::String(own) if !self.query.facts(subject).kind().is_sequence() => text = visible_text(&own),
+            Value::String(own) if !self.query.facts(subject).kind().is_sequence() => vec![LocatedText::of_html(&own)],
             _ => return None,
-        }
-        if held {
-            let span = search.spans(&text).into_iter().next()?;
-            return Some(format!("found in \"{}\"", passage(&text, span.start, span.end)));
-        }
-        let unmet = search.unmet(&text);
-        let causes = unmet.iter().take(TERMS_SHOWN).map(|term| match term.is_wanted {
-            true => format!("lacks {}", shorten(term.written)),
-            false => format!("has the excluded {}", shorten(term.written)),
-        });
-        let causes = causes.collect::<Vec<_>>().join(" and ");
-        Some(format!("the text {} {causes}", shorten(&text.trim().replace('\n', " / "))))
+        };
+        let mut judge = Judge { texts: &texts, meter: Meter::new(self.left) };
+        let hint = if held { judge.passage(&search) } else { judge.failure(&search).map(Some) };
+        self.left = self.left.saturating_sub(judge.meter.cost);
+        hint.ok()?
     }
 }
 
-/// Some bytes of a text, with what is around them in their line.
-fn passage(text: &str, start: usize, end: usize) -> String {
-    let before = text[..start].rsplit('\n').next().unwrap_or_default();
-    let after = text[end..].split('\n').next().unwrap_or_default();
-    let from = before.char_indices().rev().nth(AROUND).map_or(0, |(at, _)| at);
-    let to = after.char_indices().nth(AROUND).map_or(after.len(), |(at, _)| at);
-    let (opening, closing) = (if from > 0 { "…" } else { "" }, if to < after.len() { "…" } else { "" });
-    format!("{opening}{}{}{}{closing}", &before[from..], &text[start..end], &after[..to])
+/// Decides the parts of a search on some texts.
+struct Judge<'t> {
+    texts: &'t [LocatedText],
+    meter: Meter,
+}
+
+impl Judge<'_> {
+    fn holds(&mut self, search: &Search<'_>) -> Outcome<bool> {
+        match search {
+            Search::Not(part) => Ok(!self.holds(part)?),
+            Search::All(parts) => parts.iter().try_fold(true, |all, part| Ok(all && self.holds(part)?)),
+            Search::Any(parts) => parts.iter().try_fold(false, |any, part| Ok(any || self.holds(part)?)),
+            Search::Term(_) | Search::Near(_) => Ok(self.found(search)?.is_some()),
+        }
+    }
+
+    /// The passage around the first occurrence of a term, or of near terms.
+    fn found(&mut self, leaf: &Search<'_>) -> Outcome<Option<String>> {
+        for text in self.texts {
+            if let Some(span) = text.wanted_spans(leaf, &mut self.meter)?.into_iter().next() {
+                return Ok(Some(Passage::of(text.text(), span, AROUND).text));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The terms and near terms that make a search true.
+    fn witnesses<'s>(&mut self, search: &'s Search<'s>, found: &mut Vec<&'s Search<'s>>) -> Outcome<()> {
+        match search {
+            _ if !self.holds(search)? => {}
+            Search::Not(_) => {}
+            Search::All(parts) | Search::Any(parts) => parts.iter().try_for_each(|part| self.witnesses(part, found))?,
+            Search::Term(_) | Search::Near(_) => found.push(search),
+        }
+        Ok(())
+    }
+
+    fn passage<'s>(&mut self, search: &'s Search<'s>) -> Outcome<Option<String>> {
+        let mut witnesses = Vec::new();
+        self.witnesses(search, &mut witnesses)?;
+        let passage = witnesses.first().map(|first| self.found(first)).transpose()?.flatten();
+        Ok(passage.map(|passage| format!("found in \"{passage}\"")))
+    }
+
+    fn failure<'s>(&mut self, search: &'s Search<'s>) -> Outcome<String> {
+        let text = self.texts.iter().map(LocatedText::text).collect::<Vec<_>>().join("\n");
+        Ok(format!("{}, in the text {}", self.causes(search, 0)?, shorten(&text.trim().replace('\n', " / "))))
+    }
+
+    /// Why a search is false.
+    fn causes<'s>(&mut self, search: &'s Search<'s>, depth: usize) -> Outcome<String> {
+        Ok(match search {
+            Search::Term(_) => format!("lacks {}", named(search)),
+            Search::Near(near) => {
+                let sides = near.sides.each_ref().map(|side| Search::any_of(side));
+                match (self.holds(&sides[0])?, self.holds(&sides[1])?) {
+                    (true, true) => format!("too far apart: {}", named(search)),
+                    _ => self.causes(&Search::All(sides.into()), depth)?,
+                }
+            }
+            Search::Not(part) => {
+                let mut witnesses = Vec::new();
+                self.witnesses(part, &mut witnesses)?;
+                let witnesses = if witnesses.is_empty() { vec![&**part] } else { witnesses };
+                format!("excluded by {}", listed(&witnesses, ", ", "", |part| Ok(named(part)))?)
+            }
+            Search::All(parts) => {
+                let mut failed = Vec::new();
+                for part in parts {
+                    failed.extend((!self.holds(part)?).then_some(part));
+                }
+                // An exclusion is the cause that its author is least likely to think of.
+                failed.sort_by_key(|part| !matches!(part, Search::Not(_)));
+                listed(&failed, " and ", " causes", |part| self.causes(part, depth))?
+            }
+            Search::Any(parts) => {
+                let alternatives = listed(&Vec::from_iter(parts), ", ", "", |part| match part {
+                    _ if matches!(part, Search::Term(_)) || depth == MOST_DEPTH => Ok(named(part)),
+                    _ => Ok(format!("{} ({})", named(part), self.causes(part, depth + 1)?)),
+                })?;
+                format!("none of: {alternatives}")
+            }
+        })
+    }
+}
+
+/// A part of a search as it is written, or its beginning.
+fn named(search: &Search<'_>) -> String {
+    let written = search.to_string();
+    match written.char_indices().nth(AROUND) {
+        Some((end, _)) => format!("{}…", &written[..end]),
+        None => written,
+    }
+}
+
+/// What is said of the first few parts, and how many more there are.
+fn listed<'s>(
+    parts: &[&'s Search<'s>],
+    separator: &str,
+    noun: &str,
+    mut say: impl FnMut(&'s Search<'s>) -> Outcome<String>,
+) -> Outcome<String> {
+    let shown = if parts.len() > SHOWN + 1 { SHOWN } else { parts.len() };
+    let said = parts[..shown].iter().map(|part| say(part)).collect::<Outcome<Vec<_>>>()?.join(separator);
+    Ok(if shown < parts.len() { format!("{said} and {} more{noun}", parts.len() - shown) } else { said })
 }

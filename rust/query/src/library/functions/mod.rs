@@ -15,7 +15,8 @@ mod tuples;
 
 use super::failure::{Failure, Outcome};
 use super::function::Function;
-use super::search::{Reading, SearchedNodes, satisfies};
+use super::search::patterns::is_found;
+use super::search::{SearchedNodes, satisfies};
 use super::text::{fold, lower_case, positions, upper_case, words};
 use super::value::{Atomic, Environment, Sequence, Text, effective_boolean, single};
 use arguments::Call;
@@ -95,15 +96,12 @@ pub fn call<'a>(
         F::Replace => call.replace().map(string),
         F::Tokenize => call.tokenize(),
         F::ContainsWords => call.contains_words().map(boolean),
-        F::SearchedWords | F::StrictlySearchedWords => {
-            let reading = Reading::of_function(function).unwrap_or(Reading::Loose);
-            SearchedNodes::default().words(&call.take(0), reading, call.environment).map(string)
-        }
+        F::SearchedWords => SearchedNodes::default().words(&call.take(0), call.environment).map(string),
         F::Search => {
-            let option = call.text_or(2, "")?;
-            let words = SearchedNodes::default().words(&call.take(0), Reading::of_option(&option), call.environment)?;
-            satisfies(&words, &call.needed_text(1)?, &option, call.meter()).map(boolean)
+            let words = SearchedNodes::default().words(&call.take(0), call.environment)?;
+            satisfies(&words, &call.needed_text(1)?, call.meter()).map(boolean)
         }
+        F::HasPattern => is_found(&call.needed_text(0)?, &call.needed_text(1)?, call.meter()).map(boolean),
 
         F::Number => call.number().map(single),
         F::Abs | F::Ceiling | F::Floor | F::Round | F::RoundHalfToEven => call.rounding().map(optional),

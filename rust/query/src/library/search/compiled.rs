@@ -3,7 +3,7 @@
 //! The terms are sorted, and looked up at each word of the text. Each group knows how many of its parts hold in a text
 //! without any term, so only the groups above a term that was found are looked at.
 
-use super::Search;
+use super::{Search, patterns};
 use crate::library::{Failure, Meter, Outcome};
 use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashSet};
@@ -15,7 +15,7 @@ const CACHED_BYTES: usize = 2 << 20;
 /// Cost of looking up the terms that begin at one word.
 const WORD: u64 = 3;
 
-/// Searches by their option and text, and the bytes of these.
+/// Searches by their text, and the bytes of these.
 type Cache = (HashMap<String, Rc<CompiledSearch>, RandomState>, usize);
 
 thread_local! {
@@ -48,32 +48,36 @@ pub(super) struct CompiledSearch {
     groups: Vec<Group>,
     /// By pattern.
     terms: Vec<Term>,
+    /// The terms that are no substrings. Each is checked in every text.
+    checked: Vec<Term>,
 }
 
 impl CompiledSearch {
-    /// The search with this text and option. Compiling is charged whether or not the thread has done it before, so that no
+    /// The search with this text. Compiling is charged whether or not the thread has done it before, so that no
     /// answer depends on that.
-    pub(super) fn of(search: &str, option: &str, meter: &mut Meter) -> Outcome<Rc<CompiledSearch>> {
+    pub(super) fn of(search: &str, meter: &mut Meter) -> Outcome<Rc<CompiledSearch>> {
         meter.charge_made(search.len())?;
-        let key = format!("{option}\0{search}");
         CACHE.with_borrow_mut(|(known, bytes)| {
-            if let Some(compiled) = known.get(&key) {
+            if let Some(compiled) = known.get(search) {
                 return Ok(compiled.clone());
             }
-            let parsed = Search::parse_with(search, option).map_err(|cause| Failure::dynamic("FORG0001", cause))?;
+            let parsed = Search::parse(search).map_err(|cause| Failure::dynamic("FORG0001", cause))?;
             if *bytes > CACHED_BYTES {
                 known.clear();
                 *bytes = 0;
             }
-            *bytes += key.len();
-            Ok(known.entry(key).or_insert(Rc::new(CompiledSearch::new(parsed))).clone())
+            *bytes += search.len();
+            Ok(known.entry(search.to_owned()).or_insert(Rc::new(CompiledSearch::new(parsed))).clone())
         })
     }
 
     fn new(search: Search<'_>) -> CompiledSearch {
-        let mut compiled =
-            CompiledSearch { groups: vec![Group { above: None, needed: 1, held: 0 }], terms: Vec::new() };
-        compiled.add(search, 0);
+        let mut compiled = CompiledSearch {
+            groups: vec![Group { above: None, needed: 1, held: 0 }],
+            terms: Vec::new(),
+            checked: Vec::new(),
+        };
+        compiled.add(search, 0, true);
         let terms = &mut compiled.terms;
         terms.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
         for at in 1..terms.len() {
@@ -83,21 +87,26 @@ impl CompiledSearch {
         compiled
     }
 
-    /// Adds a part of a group.
-    fn add(&mut self, search: Search<'_>, group: u32) {
-        let (needed, parts) = match search {
-            Search::Term(term) => {
-                self.groups[group as usize].held += i32::from(!term.is_wanted);
-                let pattern = term.pattern.into();
-                return self.terms.push(Term { pattern, group, is_wanted: term.is_wanted, shorter: None });
-            }
-            Search::All(parts) => (parts.len() as i32, parts),
-            Search::Any(parts) => (1, parts),
+    /// Adds a part of a group, or its opposite.
+    fn add(&mut self, search: Search<'_>, group: u32, is_wanted: bool) {
+        let (needs_all, parts) = match search {
+            Search::Term(term) => return self.add_term(term.pattern, group, is_wanted),
+            Search::Near(near) => return self.add_term(near.pattern(), group, is_wanted),
+            Search::Not(part) => return self.add(*part, group, !is_wanted),
+            Search::All(parts) => (is_wanted, parts),
+            Search::Any(parts) => (!is_wanted, parts),
         };
+        let needed = if needs_all { parts.len() as i32 } else { 1 };
         let own = self.groups.len();
         self.groups.push(Group { above: Some(group), needed, held: 0 });
-        parts.into_iter().for_each(|part| self.add(part, own as u32));
+        parts.into_iter().for_each(|part| self.add(part, own as u32, is_wanted));
         self.groups[group as usize].held += i32::from(self.groups[own].held >= needed);
+    }
+
+    fn add_term(&mut self, pattern: String, group: u32, is_wanted: bool) {
+        self.groups[group as usize].held += i32::from(!is_wanted);
+        let terms = if patterns::is_checked(&pattern) { &mut self.checked } else { &mut self.terms };
+        terms.push(Term { pattern: pattern.into(), group, is_wanted, shorter: None });
     }
 
     /// Whether some words satisfy it.
@@ -120,6 +129,11 @@ impl CompiledSearch {
                     }
                     self.change(term, &mut changes);
                 }
+            }
+        }
+        for term in &self.checked {
+            if patterns::is_found(words, &term.pattern, meter)? {
+                self.change(term, &mut changes);
             }
         }
         Ok(self.groups[0].held + changes.get(&0).copied().unwrap_or(0) > 0)

@@ -9,7 +9,7 @@ mod tags;
 pub use display::{Display, displayed_text};
 pub use tags::{attributes, has_markup, start_tags};
 
-use super::visible::BREAK;
+use super::visible::{BREAK, edge, is_script};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use memchr::{memchr2, memmem};
@@ -87,7 +87,7 @@ impl Tag<'_> {
 
     /// What stands for it in the visible text.
     fn text(&self) -> &'static str {
-        self.layout.map_or(" ", Layout::text)
+        self.layout.map_or(" ", |layout| edge(layout, is_script(self.name), self.is_end()))
     }
 }
 

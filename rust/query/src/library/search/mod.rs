@@ -1,22 +1,33 @@
 //! `sx:search`: the syntax of a search box, over the text that a reader sees.
 //!
-//! Nodes become their visible text (`visible`, `html`), and that becomes words with a space around each (`tokens`). A
-//! term of a search (`syntax`) is a substring of these words, so the index looks it up as it does any other.
+//! Nodes become their visible text (`visible`, `html`), and that becomes words with a space around each (`tokens`).
+//! `lexer` and `parser` read a search into a tree of terms (`syntax`). Most terms are substrings of the words
+//! (`patterns`), so the index looks them up as it does any other. `located` finds where they are.
 
+mod ambiguities;
 mod compiled;
+mod hits;
 pub mod html;
+mod lexer;
+mod located;
+mod parser;
+pub(crate) mod patterns;
 mod syntax;
 #[cfg(test)]
 mod tests;
 mod tokens;
+pub mod upgrade;
 mod visible;
 
-pub(crate) use syntax::QUOTES;
-pub use syntax::{PREFIXES, Search, Term};
-pub(crate) use tokens::{loose_pattern, stem};
-pub use visible::{visible_text, visible_text_of};
+pub use hits::{Hit, HitFinder, ParsedSearches};
+pub(crate) use lexer::{QUOTES, is_only_a_word};
+pub use located::{LocatedText, Passage};
+pub use parser::{Parsed, parse};
+pub use syntax::{Near, Search, Term};
+pub(crate) use tokens::PUNCTUATION;
+pub use visible::visible_text;
 
-use super::{Environment, Failure, Function, Item, Meter, Outcome, Text, atomize};
+use super::{Environment, Failure, Item, Meter, Outcome, Text, atomize};
 use compiled::CompiledSearch;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -30,42 +41,12 @@ const LONG_SEARCH: usize = 256;
 /// A compiled search takes about so many bytes for each byte of its text.
 const COMPILED_BYTES: usize = 10;
 
-/// How a search reads its text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Reading {
-    /// Without an option. Punctuation ends no phrase, and a constructed element is HTML if it has a name of HTML.
-    Loose,
-    /// With [`PREFIXES`]. Punctuation parts the letters of scripts without spaces, and constructed elements are read as
-    /// those of a document are.
-    Strict,
-}
-
-impl Reading {
-    /// The reading that the third argument of `sx:search` asks for.
-    pub fn of_option(option: &str) -> Reading {
-        if option == PREFIXES { Reading::Strict } else { Reading::Loose }
-    }
-
-    /// The internal function that gives the words of a text in this reading.
-    pub fn function(self) -> Function {
-        match self {
-            Reading::Loose => Function::SearchedWords,
-            Reading::Strict => Function::StrictlySearchedWords,
-        }
-    }
-
-    /// The reading whose words a function gives, if it gives any.
-    pub fn of_function(function: Function) -> Option<Reading> {
-        [Reading::Loose, Reading::Strict].into_iter().find(|reading| reading.function() == function)
-    }
-}
-
 /// The words of the nodes of one document that have been searched, and the long searches that were used.
 #[derive(Debug, Default)]
 pub struct SearchedNodes {
-    words: HashMap<(NodeId, Reading), Text<'static>, FixedState>,
-    /// By the address and length of their text, and whether they have prefixes.
-    searches: HashMap<(usize, usize, bool), Rc<CompiledSearch>, FixedState>,
+    words: HashMap<NodeId, Text<'static>, FixedState>,
+    /// By the address and length of their text.
+    searches: HashMap<(usize, usize), Rc<CompiledSearch>, FixedState>,
     bytes: usize,
     search_bytes: usize,
 }
@@ -75,18 +56,13 @@ impl SearchedNodes {
     ///
     /// # Errors
     /// More cost than the limit.
-    pub fn words<'d>(
-        &mut self,
-        items: &[Item<'d>],
-        reading: Reading,
-        environment: &mut Environment<'d, '_>,
-    ) -> Outcome<Text<'d>> {
+    pub fn words<'d>(&mut self, items: &[Item<'d>], environment: &mut Environment<'d, '_>) -> Outcome<Text<'d>> {
         if let [only] = items {
-            return self.words_of(only, reading, environment);
+            return self.words_of(only, environment);
         }
         let mut all = String::new();
         for item in items {
-            let words = self.words_of(item, reading, environment)?;
+            let words = self.words_of(item, environment)?;
             environment.meter.charge(1 + words.len() as u64 / 8)?;
             all.push_str(&words);
         }
@@ -94,15 +70,15 @@ impl SearchedNodes {
     }
 
     /// [`satisfies`] for a search whose text stays where it is as long as this value lives. A long one is read only once.
-    pub(crate) fn satisfy(&mut self, words: &str, search: &str, option: &str, meter: &mut Meter) -> Outcome<bool> {
-        if search.len() < LONG_SEARCH || !matches!(option, "" | PREFIXES) {
-            return satisfies(words, search, option, meter);
+    pub(crate) fn satisfy(&mut self, words: &str, search: &str, meter: &mut Meter) -> Outcome<bool> {
+        if search.len() < LONG_SEARCH {
+            return satisfies(words, search, meter);
         }
-        let key = (search.as_ptr().addr(), search.len(), option == PREFIXES);
+        let key = (search.as_ptr().addr(), search.len());
         if let Some(compiled) = self.searches.get(&key) {
             return compiled.holds(words, meter);
         }
-        let compiled = CompiledSearch::of(search, option, meter)?;
+        let compiled = CompiledSearch::of(search, meter)?;
         // Words must not crowd out the searches, which cost more to read again.
         if self.search_bytes < KEPT_BYTES {
             self.search_bytes += COMPILED_BYTES * search.len();
@@ -111,47 +87,41 @@ impl SearchedNodes {
         compiled.holds(words, meter)
     }
 
-    fn words_of<'d>(
-        &mut self,
-        item: &Item<'d>,
-        reading: Reading,
-        environment: &mut Environment<'d, '_>,
-    ) -> Outcome<Text<'d>> {
+    fn words_of<'d>(&mut self, item: &Item<'d>, environment: &mut Environment<'d, '_>) -> Outcome<Text<'d>> {
         let (document, mut seen) = (environment.document, String::new());
         match item {
             Item::Node(id) => {
-                if let Some(words) = self.words.get(&(*id, reading)) {
+                if let Some(words) = self.words.get(id) {
                     return Ok(words.clone());
                 }
                 environment.meter.charge(u64::from(document.node(*id).last.saturating_sub(*id)))?;
                 environment.meter.charge_made(document.string_value(*id).len())?;
                 visible::push_node(document, *id, &mut seen);
             }
-            Item::Constructed(fragment) => visible::push_fragment(fragment, reading, environment, &mut seen)?,
+            Item::Constructed(fragment) => visible::push_fragment(fragment, environment, &mut seen)?,
             Item::Atomic(_) => {
                 let text = atomize(item, environment)?.to_text();
                 environment.meter.charge_made(text.len())?;
                 html::push_text(&text, &mut seen);
             }
         }
-        let words: Text<'static> = Text::from(tokens::searched_words(&seen, reading));
+        let words: Text<'static> = Text::from(tokens::searched_words(&visible::with_parts(seen)));
         if let Item::Node(id) = item
             && self.bytes < KEPT_BYTES
         {
             self.bytes += 64 + words.len();
-            self.words.insert((*id, reading), words.clone());
+            self.words.insert(*id, words.clone());
         }
         Ok(words)
     }
 }
 
-/// Whether [words](SearchedNodes::words) satisfy a search with an [option](Search::parse_with), whose reading they are in.
+/// Whether [words](SearchedNodes::words) satisfy a search.
 ///
 /// # Errors
 /// More cost than the limit. `FORG0001` for a malformed search, which parsers do not let through.
-pub fn satisfies(words: &str, search: &str, option: &str, meter: &mut Meter) -> Outcome<bool> {
+pub fn satisfies(words: &str, search: &str, meter: &mut Meter) -> Outcome<bool> {
     meter.charge_made(search.len())?;
-    let search = Search::parse_with(search, option).map_err(|cause| Failure::dynamic("FORG0001", cause))?;
-    meter.charge(search.terms().len() as u64 * (1 + words.len() as u64 / 16))?;
-    Ok(search.holds(words))
+    let search = Search::parse(search).map_err(|cause| Failure::dynamic("FORG0001", cause))?;
+    search.holds(words, meter)
 }

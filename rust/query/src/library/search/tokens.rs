@@ -3,20 +3,22 @@
 //! Korean joins particles to the word before them. So Hangul is parted from other letters, and a term that ends in
 //! Hangul may go on in the text.
 //!
-//! Each letter of a script without spaces is a word, so `東京` is a phrase. In the [strict](Reading::Strict) reading,
-//! punctuation between two such letters is a word too, so that `関東、京都` does not have that phrase.
+//! Each letter of a script without spaces is a word, so `東京` is a phrase. Punctuation between two such letters is a
+//! word too, so that `関東、京都` does not have that phrase.
+//!
+//! A block in which words have parts or symbols is listed in several ways, so that most terms stay substrings.
+//! `KRAS<sup>G12C</sup> CD4+` gives ` krasg12c cd4 `, ` kras g12c cd4 ` and the [marked words](push_marked_words).
 
-use super::Reading;
-use super::visible::BREAK;
+use super::visible::{BREAK, PART};
 use crate::library::words::{Role, role, words};
 use std::iter::once;
 use std::ops::Range;
 use unicode_normalization::UnicodeNormalization;
 
 /// The word that stands for any punctuation between two letters of a script without spaces.
-const PUNCTUATION: &str = "、";
+pub(crate) const PUNCTUATION: &str = "、";
 
-fn is_hangul(letter: char) -> bool {
+pub(super) fn is_hangul(letter: char) -> bool {
     matches!(letter, '\u{1100}'..='\u{11ff}' | '\u{3131}'..='\u{318e}' | '\u{ac00}'..='\u{d7ff}')
 }
 
@@ -26,8 +28,17 @@ fn is_accent(mark: char) -> bool {
     matches!(mark, '\u{300}'..='\u{36f}' | '\u{591}'..='\u{5c7}' | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{20e3}')
 }
 
-/// Appends the words of a text without breaks and addresses, with a space around each.
-fn push_words(text: &str, found: &mut String) {
+/// The symbol that a term may need at the end of a word.
+pub(super) fn symbol(found: char) -> Option<char> {
+    match found {
+        '+' | '⁺' | '₊' | '＋' => Some('+'),
+        '#' | '♯' | '＃' => Some('#'),
+        _ => None,
+    }
+}
+
+/// Appends the words of a text without breaks and addresses, with a space around each. No punctuation is a word.
+fn push_letters(text: &str, found: &mut String) {
     let words = words(text);
     if words.is_ascii() {
         return found.push_str(&words);
@@ -64,7 +75,7 @@ fn push_words(text: &str, found: &mut String) {
 }
 
 /// Whether a word is a letter of a script without spaces.
-fn is_unspaced(word: &str) -> bool {
+pub(super) fn is_unspaced(word: &str) -> bool {
     word.starts_with(|first| role(first) == Role::Alone)
 }
 
@@ -78,15 +89,21 @@ fn is_punctuation(before: char, found: char) -> bool {
     }
 }
 
-/// As [`push_words`], in a reading.
-fn push_words_in(reading: Reading, text: &str, found: &mut String) {
-    if reading == Reading::Loose || text.is_ascii() {
-        return push_words(text, found);
+/// Appends the words of a text without breaks and addresses, with a space around each.
+pub(super) fn push_words(text: &str, found: &mut String) {
+    let start = found.len();
+    push_letters(text, found);
+    if found[start..].is_ascii()
+        || !found[start..].contains(|letter| letter >= '\u{e00}' && role(letter) == Role::Alone)
+    {
+        return;
     }
-    let (start, mut before, mut words) = (found.len(), ' ', String::new());
+    found.truncate(start);
+    let mut before = ' ';
+    let mut words = String::new();
     for piece in text.split_inclusive(|last| is_punctuation(std::mem::replace(&mut before, last), last)) {
         words.clear();
-        push_words(piece, &mut words);
+        push_letters(piece, &mut words);
         let Some(own) = words.strip_prefix(' ') else { continue };
         match found[start..].split_ascii_whitespace().next_back() {
             None => found.push(' '),
@@ -95,34 +112,6 @@ fn push_words_in(reading: Reading, text: &str, found: &mut String) {
         }
         found.push_str(own);
     }
-}
-
-/// Whether the readings can disagree about the term that has this strict pattern.
-pub(super) fn depends_on_reading(pattern: &str) -> bool {
-    let words = || pattern.split_ascii_whitespace();
-    words().zip(words().skip(1)).any(|(word, next)| is_unspaced(word) && (is_unspaced(next) || next == PUNCTUATION))
-}
-
-/// The pattern of the same term in the loose reading, which finds all that the strict one does.
-pub(crate) fn loose_pattern(pattern: &str) -> String {
-    pattern.split_inclusive(' ').filter(|word| word.trim_end() != PUNCTUATION).collect()
-}
-
-/// What stands before the `*`, if one directly follows the last word of a term.
-pub(crate) fn stem(term: &str) -> Option<&str> {
-    let stem = term.trim_end_matches(|last| role(last) == Role::Separator);
-    (!stem.is_empty() && term[stem.len()..].starts_with('*')).then_some(stem)
-}
-
-/// What the [words](searched_words) of a text contain if it has this word or phrase; none if that has no word. The last
-/// word of a prefix may go on in the text.
-pub(super) fn pattern(term: &str, is_prefix: bool, reading: Reading) -> Option<String> {
-    let mut found = String::new();
-    push_words_in(reading, term, &mut found);
-    if is_hangul(found.trim_end().chars().next_back()?) || is_prefix {
-        found.pop();
-    }
-    Some(found)
 }
 
 /// The first address in a text: `https://…`, `www.…`, `mailto:…`, `urn:…` or `tag:…,…`.
@@ -159,7 +148,7 @@ fn address_length(text: &str) -> usize {
 }
 
 /// Calls `read` with the place and the text of each part between breaks and addresses.
-fn parts(text: &str, mut read: impl FnMut(usize, &str)) {
+pub(super) fn parts(text: &str, mut read: impl FnMut(usize, &str)) {
     let mut start = 0;
     for end in memchr::memchr_iter(BREAK.as_bytes()[0], text.as_bytes()).chain([text.len()]) {
         let (block, mut at) = (&text[start..end], 0);
@@ -175,40 +164,93 @@ fn parts(text: &str, mut read: impl FnMut(usize, &str)) {
 }
 
 /// The words of a text with a space around each, and two spaces where no phrase goes on.
-pub(super) fn searched_words(text: &str, reading: Reading) -> String {
+pub(super) fn searched_words(text: &str) -> String {
     let mut found = String::with_capacity(text.len() + 2);
-    parts(text, |_, part| push_words_in(reading, part, &mut found));
+    parts(text, |_, part| {
+        let has_parts = memchr::memchr(PART as u8, part.as_bytes()).is_some();
+        if has_parts {
+            push_words(&part.replace(PART, ""), &mut found);
+        }
+        push_words(part, &mut found);
+        if has_parts || has_symbols(part) {
+            push_marked_words(part, &mut found, |_, _| {});
+        }
+    });
     found
 }
 
-/// The same in the loose reading, and where words begin among them, each with its bytes in the text.
-pub(super) fn located_words(text: &str) -> (String, Vec<(usize, Range<usize>)>) {
-    let (mut found, mut places, mut words) = (String::new(), Vec::new(), String::new());
-    parts(text, |offset, part| {
-        found.push(' ');
-        let mut start = 0;
-        while start < part.len() {
-            let end = start + piece_length(&part[start..]);
-            words.clear();
-            push_words(&part[start..end], &mut words);
-            if let Some(own) = words.strip_prefix(' ') {
-                places.push((found.len(), offset + start..offset + end));
-                found.push_str(own);
-            }
-            start = end;
-        }
-    });
-    (found, places)
+/// Whether a symbol may follow a word of a text.
+fn has_symbols(text: &str) -> bool {
+    let bytes = text.as_bytes();
+    let is_symbol = |at: usize| {
+        text[at..].starts_with(|found| symbol(found).is_some())
+            && bytes[..at].last().is_some_and(|before| before.is_ascii_alphanumeric() || !before.is_ascii())
+    };
+    // These bytes begin the symbols outside of ASCII.
+    memchr::memchr2_iter(b'+', b'#', bytes).chain(memchr::memchr2_iter(0xe2, 0xef, bytes)).any(is_symbol)
 }
 
-/// The bytes of the first word of a text, or of the first character that is none.
+/// As [`push_words`], but with [`PART`] between the parts of a word, and each word with its symbols.
+///
+/// `on_place` gets the offset in `found` of each word, part and run of symbols, and its bytes in the text.
+pub(super) fn push_marked_words(text: &str, found: &mut String, mut on_place: impl FnMut(usize, Range<usize>)) {
+    let mut words = String::new();
+    let mut follows_unspaced = false;
+    let mut follows_punctuation = false;
+    let mut start = 0;
+    found.push(' ');
+    while let Some(first) = text[start..].chars().next() {
+        let span = start..start + piece_length(&text[start..]);
+        let piece = &text[span.clone()];
+        start = span.end;
+        words.clear();
+        if !piece.is_ascii() {
+            push_letters(piece, &mut words);
+        } else if first.is_ascii_alphanumeric() {
+            words.push_str(piece);
+            words.make_ascii_lowercase();
+        }
+        let own = words.trim_ascii();
+        if own.is_empty() {
+            follows_punctuation |=
+                follows_unspaced && is_punctuation(text[..span.start].chars().next_back().unwrap_or(' '), first);
+            continue;
+        }
+        if std::mem::take(&mut follows_punctuation) && is_unspaced(own) {
+            found.extend([PUNCTUATION, " "]);
+        }
+        follows_unspaced = !own.is_ascii() && own.rsplit(' ').next().is_some_and(is_unspaced);
+        let end = span.start + piece.trim_end_matches('⁺').len();
+        on_place(found.len(), span.start..end);
+        found.push_str(own);
+        let symbols_end = text.len() - text[end..].trim_start_matches(|next| symbol(next).is_some()).len();
+        if symbols_end > end && !follows_unspaced {
+            on_place(found.len(), end..symbols_end);
+            found.extend(text[end..symbols_end].chars().filter_map(symbol));
+        }
+        found.push(if text[end..].starts_with(PART) { PART } else { ' ' });
+    }
+    if found.ends_with(PART) {
+        found.push(' ');
+    }
+}
+
+/// The bytes of the first word or part of a text, or of the first character that is none.
 fn piece_length(text: &str) -> usize {
+    let ascii = text.bytes().take_while(u8::is_ascii_alphanumeric).count().max(1);
+    if text.as_bytes()[0].is_ascii() && text.as_bytes().get(ascii).is_none_or(u8::is_ascii) {
+        return ascii;
+    }
     // Digits above and below the line may belong to a word.
     let is_letter = |letter: char| role(letter) == Role::Letter || letter.is_numeric() && role(letter) != Role::Alone;
     let Some(first) = text.chars().next() else { return 0 };
-    let goes_on = |next: char| {
-        matches!(role(next), Role::Mark | Role::Ignored)
-            || is_letter(first) && (is_letter(next) && is_hangul(first) == is_hangul(next) || matches!(next, '⁺' | '⁻'))
+    let mut has_sign = false;
+    let mut goes_on = |next: char| {
+        let is_sign = matches!(next, '⁺' | '⁻');
+        let is_in_word =
+            is_letter(next) && is_hangul(first) == is_hangul(next) && !(has_sign && role(next) == Role::Letter);
+        has_sign |= is_sign;
+        matches!(role(next), Role::Mark | Role::Ignored) || is_letter(first) && (is_in_word || is_sign)
     };
     text.char_indices().skip(1).find(|(_, next)| !goes_on(*next)).map_or(text.len(), |(at, _)| at)
 }

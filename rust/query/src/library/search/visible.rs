@@ -2,8 +2,8 @@
 //!
 //! Elements are fields of their own, unless they are inline markup. Each text among them may be [HTML](super::html).
 
-use super::Reading;
 use super::html::{Layout, layout, push_text};
+use crate::library::words::{Role, role};
 use crate::library::{Environment, Event, Fragment, Outcome};
 use sardonyx_document::{Document, NodeId, NodeKind};
 use smallvec::SmallVec;
@@ -12,23 +12,73 @@ use std::iter::successors;
 /// Stands between blocks and between fields. XML has no such character.
 pub(super) const BREAK: &str = "\u{1}";
 
+/// Stands between the parts of a word that runs into a superscript or subscript.
+pub(super) const PART: char = '\u{2}';
+/// Stand for the start and the end of a superscript or subscript, until [`with_parts`] has read them.
+const SCRIPT_EDGES: [&str; 2] = ["\u{2}", "\u{3}"];
+
 const XHTML: &str = "http://www.w3.org/1999/xhtml";
 
 /// What a reader sees of a text that may be HTML: one line for each block, with single spaces.
 pub fn visible_text(text: &str) -> String {
     let mut seen = String::new();
     push_text(text, &mut seen);
-    lines(&seen)
+    lines(&with_parts(seen)).replace(PART, "")
 }
 
-/// The same for a node, whose fields have a line each.
-pub fn visible_text_of(document: &Document, node: NodeId) -> String {
-    let mut seen = String::new();
-    push_node(document, node, &mut seen);
-    lines(&seen)
+/// Whether an element with this name is a superscript or subscript.
+pub(super) fn is_script(name: &str) -> bool {
+    ["sup", "sub", "superscript", "subscript"].iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-fn lines(seen: &str) -> String {
+/// What stands for the start or the end of an element in the visible text.
+pub(super) fn edge(layout: Layout, is_script: bool, is_end: bool) -> &'static str {
+    match layout.text() {
+        "" if is_script => SCRIPT_EDGES[usize::from(is_end)],
+        text => text,
+    }
+}
+
+/// The same text with [`PART`] where a word runs through the edge of a superscript or subscript that has a letter.
+pub(super) fn with_parts(seen: String) -> String {
+    let [start, end] = SCRIPT_EDGES.map(|edge| edge.as_bytes()[0]);
+    let edges: Vec<usize> = memchr::memchr2_iter(start, end, seen.as_bytes()).collect();
+    if edges.is_empty() {
+        return seen;
+    }
+    // The pieces between the edges, and whether each begins a part.
+    let bounds = std::iter::once(0).chain(edges.iter().map(|at| at + 1)).zip(edges.iter().copied().chain([seen.len()]));
+    let mut pieces: Vec<(&str, bool)> = bounds.map(|(from, to)| (&seen[from..to], false)).collect();
+    let mut open = Vec::new();
+    let mut last_with_letter = None;
+    for (number, at) in edges.iter().enumerate() {
+        if pieces[number].0.contains(char::is_alphabetic) {
+            last_with_letter = Some(number);
+        }
+        if seen.as_bytes()[*at] == start {
+            open.push(number + 1);
+        } else if let Some(first) = open.pop().filter(|first| last_with_letter >= Some(*first)) {
+            pieces[first].1 = true;
+            pieces[number + 1].1 = true;
+        }
+    }
+    let mut marked = String::with_capacity(seen.len());
+    let mut begins_part = false;
+    for (piece, is_cut) in pieces {
+        begins_part |= is_cut;
+        if !piece.is_empty()
+            && std::mem::take(&mut begins_part)
+            && marked.ends_with(|last| matches!(role(last), Role::Letter | Role::Mark))
+            && piece.starts_with(|first| role(first) == Role::Letter)
+        {
+            marked.push(PART);
+        }
+        marked.push_str(piece);
+    }
+    marked
+}
+
+pub(super) fn lines(seen: &str) -> String {
     let lines = seen.split(BREAK).map(|block| block.split_whitespace().collect::<Vec<_>>().join(" "));
     lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }
@@ -100,6 +150,8 @@ struct Element {
     is_markup: bool,
     is_xhtml: bool,
     is_json: bool,
+    /// Whether it is a superscript or subscript.
+    is_script: bool,
     /// Whether it has text of its own.
     has_text: bool,
     /// Whether there is markup below it, with only names of HTML in between.
@@ -113,7 +165,17 @@ impl Element {
         let layout = known_layout(name);
         let is_markup = layout.is_some() && !is_ordinary_word(name);
         let is_code = name.eq_ignore_ascii_case("script");
-        Element { layout, is_markup, is_xhtml: uri == XHTML, is_json, has_text: false, has_markup: false, is_code }
+        let is_script = is_script(name);
+        Element {
+            layout,
+            is_markup,
+            is_xhtml: uri == XHTML,
+            is_json,
+            is_script,
+            has_text: false,
+            has_markup: false,
+            is_code,
+        }
     }
 }
 
@@ -131,6 +193,11 @@ impl Open {
         let is_part_of_page = element.has_markup && element.layout == Some(Layout::Block);
         let is_html = element.layout.is_some() && (is_in_markup || element.is_markup || is_part_of_page);
         Open { element, layout, is_record: !element.has_text && !is_html }
+    }
+
+    /// What stands for its start or its end in the visible text.
+    fn edge(&self, is_end: bool) -> &'static str {
+        edge(self.layout, self.element.is_script, is_end)
     }
 
     fn child(&self, child: Element) -> Open {
@@ -223,12 +290,12 @@ impl<'t> Content<'t> {
                 (Piece::Start(element), None) => open.push(Open::new(*element, Layout::Inline, is_in_markup)),
                 (Piece::Start(element), Some(parent)) => {
                     let child = parent.child(*element);
-                    seen.push_str(child.layout.text());
+                    seen.push_str(child.edge(false));
                     open.push(child);
                 }
                 (Piece::Text(_), Some(Open { layout: Layout::Hidden, .. })) => {}
                 (Piece::Text(text), _) => push_text(text, seen),
-                (Piece::End, _) => seen.extend(open.pop().map(|ended| ended.layout.text())),
+                (Piece::End, _) => seen.extend(open.pop().map(|ended| ended.edge(true))),
             }
         }
     }
@@ -248,7 +315,6 @@ pub(super) fn push_node(document: &Document, id: NodeId, seen: &mut String) {
 /// Appends what a reader sees of a constructed node.
 pub(super) fn push_fragment<'d>(
     fragment: &Fragment<'d>,
-    reading: Reading,
     environment: &mut Environment<'d, '_>,
     seen: &mut String,
 ) -> Outcome<()> {
@@ -275,47 +341,12 @@ pub(super) fn push_fragment<'d>(
             _ => {}
         }
     }
-    match reading {
-        Reading::Loose => push_by_names(document, events, seen),
-        Reading::Strict => push_as_document(document, events, seen),
-    }
+    push_as_document(document, events, seen);
     Ok(())
 }
 
 fn has_visible_text(document: &Document, id: NodeId) -> bool {
     matches!(document.node(id).kind, NodeKind::Element | NodeKind::Text)
-}
-
-/// Appends constructed content, in which the name of an element alone decides how it stands in its parent.
-fn push_by_names(document: &Document, events: &[Event<'_>], seen: &mut String) {
-    let mut ends = Vec::new();
-    let around = |name: &str| known_layout(name).map_or(BREAK, Layout::text);
-    for event in events {
-        match event {
-            Event::Start(name, _) => {
-                ends.push(around(&name.0.local));
-                seen.push_str(around(&name.0.local));
-            }
-            Event::End => seen.push_str(ends.pop().unwrap_or_default()),
-            Event::Copy(id) if has_visible_text(document, *id) => {
-                let is_text = document.node(*id).kind == NodeKind::Text;
-                let edge = if is_text { "" } else { around(&document.name(*id).local) };
-                seen.push_str(edge);
-                push_node(document, *id, seen);
-                seen.push_str(edge);
-            }
-            Event::PartialCopy(copy) => {
-                let edge = around(&document.name(copy.root()).local);
-                let mut content = Content::default();
-                content.copy_nodes(document, copy.nodes());
-                seen.push_str(edge);
-                content.push(is_in_markup(document, copy.root()), seen);
-                seen.push_str(edge);
-            }
-            Event::Text(text) => push_text(text, seen),
-            _ => {}
-        }
-    }
 }
 
 /// Appends constructed content as if it stood in a document.

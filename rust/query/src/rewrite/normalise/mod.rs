@@ -25,6 +25,10 @@ use std::cell::Cell;
 /// Rewriting may visit, and a normal form may have as a tree, so many times the cells of the filter, and so many more.
 const GROWTH: usize = 24;
 const ROOM: usize = 2048;
+/// Each term of a search repeats what is searched, so each byte of a search adds room for so many cells.
+const ROOM_OF_SEARCH: usize = 12;
+/// A longer search adds no room. It is a list, which is evaluated in one pass over the text.
+const MOST_SEARCH_BYTES: usize = 8192;
 /// Inlined variables make a normal form deeper; evaluating it recurses.
 const DEEPER: usize = 64;
 
@@ -51,7 +55,16 @@ pub fn normalise(builder: &mut QueryBuilder, root: ExprId, symbols: &dyn SymbolT
     // The parser has checked their patterns and searches.
     let has_patterns = (0..cells as u32)
         .any(|id| matches!(query.call(id), Some(Function::Matches | Function::Replace | Function::Search)));
-    let limit = GROWTH * cells + ROOM;
+    let search_bytes = (0..cells as u32).filter_map(|id| match query.as_expr(id)? {
+        Expr::Call(Function::Search, list) | Expr::Apply(Function::Search, list) => {
+            match &builder.constants[query.cells[query.list(list).nth(1)? as usize].slot()? as usize] {
+                Constant::String(search) => Some(search.len()).filter(|bytes| *bytes <= MOST_SEARCH_BYTES),
+                Constant::Number(_) => None,
+            }
+        }
+        _ => None,
+    });
+    let limit = GROWTH * cells + ROOM + if has_patterns { ROOM_OF_SEARCH * search_bytes.sum::<usize>() } else { 0 };
     let mut normaliser =
         Normaliser { builder, symbols, fuel: Cell::new(limit), reads_constants: has_patterns, has_floats, has_months };
     let normal = normaliser.condition(root, true);

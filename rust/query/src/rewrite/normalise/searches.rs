@@ -1,16 +1,16 @@
 //! `sx:search`, as `and`, `or` and `not` of searches for substrings in words that all subscriptions share.
+//!
+//! A pattern that is no substring is checked only where the words have its literals.
 
 use super::conditions::Junction;
 use super::{Ids, Normaliser, Truth};
 use crate::ir::cells::{Expr, ExprId, Function, Type};
-use crate::library::search::{Reading, Search};
+use crate::library::search::{Search, Term, patterns};
 
 /// Where a term is looked for.
 #[derive(Clone, Copy)]
 struct Subject {
-    /// What is read.
-    read: ExprId,
-    /// The call that gives its words in the loose reading.
+    /// The call that gives its words.
     words: ExprId,
     /// The nodes at each of which it is made; none if it reads all nodes at once.
     at: Option<ExprId>,
@@ -18,16 +18,9 @@ struct Subject {
 
 impl Normaliser<'_> {
     /// A call of `sx:search` whose arguments are normal.
-    pub(super) fn search(
-        &mut self,
-        id: ExprId,
-        (subject, search): (ExprId, ExprId),
-        option: Option<ExprId>,
-        wanted: bool,
-    ) -> Option<Truth> {
+    pub(super) fn search(&mut self, id: ExprId, subject: ExprId, search: ExprId, wanted: bool) -> Option<Truth> {
         let text = self.text(search)?;
-        let option = option.map_or(Some("".into()), |option| self.text(option))?;
-        let search = Search::parse_with(&text, &option).ok()?;
+        let search = Search::parse(&text).ok()?;
         let subject = self.node_set(subject).unwrap_or(subject);
         let members = match self.expr(subject) {
             Expr::Sequence(members) => self.members(members),
@@ -50,32 +43,32 @@ impl Normaliser<'_> {
         let facts = self.query().facts(id);
         let at = (facts.kind() == Type::NodeSet && (facts.has_constants() || facts.is_closed())).then_some(id);
         let read = if at.is_some() { self.builder.context_node() } else { id };
-        Subject { read, words: self.words_call(Function::SearchedWords, read), at }
-    }
-
-    /// A call that gives the words of a subject. Items of unknown types are read by the rules of XPath 3.1.
-    fn words_call(&mut self, function: Function, subject: ExprId) -> ExprId {
-        let arguments = self.builder.list(&[subject]);
-        let call = if self.kind(subject).is_text() { Expr::Call } else { Expr::Apply };
-        self.builder.expr(call(function, arguments))
+        let arguments = self.builder.list(&[read]);
+        // Items of unknown types are read by the rules of XPath 3.1.
+        let call = if self.kind(read).is_text() { Expr::Call } else { Expr::Apply };
+        Subject { words: self.builder.expr(call(Function::SearchedWords, arguments)), at }
     }
 
     fn searched(&mut self, search: &Search<'_>, subjects: &[Subject], wanted: bool) -> Truth {
         let junction = match search {
+            Search::Not(part) => return self.searched(part, subjects, !wanted),
+            Search::Term(term) if !patterns::is_checked(&term.pattern) => {
+                return self.in_some_subject(Function::Contains, &term.pattern, subjects, wanted);
+            }
             Search::Term(term) => {
-                let (pattern, wanted) = (self.builder.string(&term.pattern), wanted == term.is_wanted);
-                let mut junction = Junction::new(wanted);
-                for subject in subjects {
-                    let words = match term.reading {
-                        Reading::Loose => subject.words,
-                        Reading::Strict => self.words_call(term.reading.function(), subject.read),
-                    };
-                    let test = self.builder.call(Function::Contains, &[words, pattern]);
-                    junction.push(match subject.at {
-                        Some(nodes) => self.some_node(nodes, Truth::Where(test), wanted),
-                        None => self.as_it_is(test, wanted),
-                    });
+                let mut junction = Junction::new(!wanted);
+                junction.push(self.has_literals(term, subjects, wanted));
+                junction.push(self.in_some_subject(Function::HasPattern, &term.pattern, subjects, wanted));
+                junction
+            }
+            Search::Near(near) => {
+                let mut junction = Junction::new(!wanted);
+                for side in &near.sides {
+                    let mut alternatives = Junction::new(wanted);
+                    side.iter().for_each(|term| alternatives.push(self.has_literals(term, subjects, wanted)));
+                    junction.push(self.joined(alternatives));
                 }
+                junction.push(self.in_some_subject(Function::HasPattern, &near.pattern(), subjects, wanted));
                 junction
             }
             Search::All(parts) | Search::Any(parts) => {
@@ -86,6 +79,28 @@ impl Normaliser<'_> {
                 junction
             }
         };
+        self.joined(junction)
+    }
+
+    fn has_literals(&mut self, term: &Term<'_>, subjects: &[Subject], wanted: bool) -> Truth {
+        let mut junction = Junction::new(!wanted);
+        for literal in patterns::literals(&term.pattern) {
+            junction.push(self.in_some_subject(Function::Contains, &literal, subjects, wanted));
+        }
+        self.joined(junction)
+    }
+
+    /// Whether a test of words and a text holds for some subject.
+    fn in_some_subject(&mut self, function: Function, text: &str, subjects: &[Subject], wanted: bool) -> Truth {
+        let text = self.builder.string(text);
+        let mut junction = Junction::new(wanted);
+        for subject in subjects {
+            let test = self.builder.call(function, &[subject.words, text]);
+            junction.push(match subject.at {
+                Some(nodes) => self.some_node(nodes, Truth::Where(test), wanted),
+                None => self.as_it_is(test, wanted),
+            });
+        }
         self.joined(junction)
     }
 }

@@ -17,7 +17,7 @@ impl Normaliser<'_> {
         let [subject, constant, rest @ ..] = arguments else { return None };
         let (subject, constant) = (*subject, *constant);
         if function == Function::Search {
-            return self.search(id, (subject, constant), rest.first().copied(), wanted);
+            return self.search(id, subject, constant, wanted);
         }
         if let (Function::ContainsWords, Expr::Sequence(phrases)) = (function, self.expr(constant)) {
             let mut junction = Junction::new(wanted);

@@ -3,7 +3,7 @@
 use super::values::Bound;
 use super::{Target, Truth, Weakener};
 use crate::ir::cells::{CompareOp, Expr, ExprId, Function};
-use crate::library::search::{Reading, loose_pattern};
+use crate::library::search::PUNCTUATION;
 use crate::library::{regex, text, text::words};
 use std::sync::LazyLock;
 
@@ -69,8 +69,8 @@ impl<'a> Weakener<'a> {
         if let Some((text, phrase)) = self.word_search(function, arguments) {
             return value.then(|| self.words(text, phrase));
         }
-        if let Some((text, pattern, _)) = self.searched_term(function, arguments) {
-            let pattern = &loose_pattern(pattern);
+        if let Some((text, pattern)) = self.searched_term(function, arguments) {
+            let pattern = &pattern.replace(PUNCTUATION, "");
             let search = |this: &mut Self, text: ExprId| this.has_words(text, pattern, true);
             return value.then(|| match self.of_any_node(text, search) {
                 Truth::Always => self.of_text(text, search),
@@ -99,11 +99,11 @@ impl<'a> Weakener<'a> {
         Some((self.query.list(list).next()?, phrase.trim()))
     }
 
-    /// The text, the pattern and the reading of a call that is the normal form of a term of `sx:search`.
-    pub(super) fn searched_term(&self, function: Function, arguments: &[ExprId]) -> Option<(ExprId, &'a str, Reading)> {
+    /// The text and the pattern of a call that is the normal form of a term of `sx:search`.
+    pub(super) fn searched_term(&self, function: Function, arguments: &[ExprId]) -> Option<(ExprId, &'a str)> {
         let (Function::Contains, [subject, pattern]) = (function, arguments) else { return None };
-        let Expr::Call(words, list) = self.resolved(*subject) else { return None };
-        Some((self.query.list(list).next()?, self.text_constant(*pattern)?, Reading::of_function(words)?))
+        let Expr::Call(Function::SearchedWords, list) = self.resolved(*subject) else { return None };
+        Some((self.query.list(list).next()?, self.text_constant(*pattern)?))
     }
 
     /// As [`Self::text_condition`], for a comparison; `None` unless it is one of a text in lower or upper case with the constant `b`.

@@ -159,13 +159,12 @@ impl Weakener<'_> {
             let (text, phrase) = (self.same(text).filter(|text| self.is_one(text.id))?, self.string(phrase)?);
             return Some(Same { id: self.out.call(ContainsWords, &[text.id, phrase]), ..text });
         }
-        if let Some((text, pattern, reading)) =
-            self.searched_term(function, &given).filter(|_| self.target == Target::Extended)
+        if let Some((text, pattern)) = self.searched_term(function, &given).filter(|_| self.target == Target::Extended)
         {
-            let (search, option) = crate::library::search::Search::of_pattern(pattern, reading)?;
+            let (search, option) = crate::library::search::Search::of_pattern(pattern)?;
             let text = self.same(text)?;
             let mut arguments = vec![text.id, self.string(&search)?];
-            arguments.extend((!option.is_empty()).then(|| self.out.string(option)));
+            arguments.extend(option.map(|option| self.out.string(option)));
             return Some(Same { id: self.out.call(Search, &arguments), ..text });
         }
         let has_constants = matches!(function, Matches | Replace | ContainsWords | Search);

@@ -308,7 +308,7 @@ impl<'t> Parser<'t> {
             text_of(argument).ok_or_else(|| self.error_at(XQueryErrorKind::Type, message.to_owned(), *offset))
         };
         let refusal = |cause| self.error_at(XQueryErrorKind::Syntax, format!("sx:search(): {cause}"), arguments[0].1);
-        Search::parse_with(literal(0)?, literal(1)?).map(drop).map_err(refusal)
+        Search::check(literal(0)?, literal(1)?).map_err(refusal)
     }
 
     /// The document, by a call of `doc` or `document`.

@@ -136,7 +136,7 @@ impl Parsing<'_> {
         }
         if function == Function::Search {
             let refusal = |cause| self.error_at(XPathErrorKind::Syntax, format!("sx:search(): {cause}"), places[1]);
-            return Search::parse_with(literals[0], literals.get(1).unwrap_or(&"")).map(drop).map_err(refusal);
+            return Search::check(literals[0], literals.get(1).unwrap_or(&"")).map_err(refusal);
         }
         let flags = |number: usize| literals.get(number).copied().unwrap_or("");
         let checked = match function {
