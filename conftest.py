@@ -13,7 +13,7 @@ _STARTUP = Path(loopback.__file__).with_name("startup")
 # The writers run with the Python of a release, and import its module paths.
 collect_ignore = [str(_STARTUP), "tests/releases/writers"]
 pytest_plugins = [
-    *(f"tests.support.{name}" for name in ("compiled_once", "migrated", "spark_session")),
+    *(f"tests.support.{name}" for name in ("compiled_once", "migrated", "misleading", "spark_session")),
     *(f"tests.tiers.{name}" for name in ("combinations", "scheduling", "selection", "soak")),
 ]
 

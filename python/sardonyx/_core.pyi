@@ -249,7 +249,12 @@ class Index:
         """Number of live subscriptions."""
     def __contains__(self, key: str, /) -> bool: ...
     def register(
-        self, table: Any, stored: bool = False, keep_state: bool = False, postpone_merges: bool = False
+        self,
+        table: Any,
+        stored: bool = False,
+        keep_state: bool = False,
+        postpone_merges: bool = False,
+        refuses: str | None = None,
     ) -> list[tuple[int, str | None, ErrorFields]]:
         """Register a batch as one generation; an id already there is replaced.
 
@@ -260,7 +265,8 @@ class Index:
         `notify_empty` (bool; for transformations). Returns the
         refused rows as (row, subscription_id, error fields), among them those without id or query; the others are
         registered. Of several rows with one id the last wins, in whichever language. With `keep_state`, a join that
-        replaces a join of the same `join_meaning` keeps that join's state.
+        replaces a join of the same `join_meaning` keeps that join's state. `refuses` is a `registering.Refuses`;
+        it has no effect with `stored`, or with the limit `allow_misleading_queries`.
         """
     def register_one(
         self,
@@ -273,6 +279,7 @@ class Index:
         notify_empty: bool = False,
         warnings: list[tuple[bool, str]] | None = None,
         keep_state: bool = False,
+        refuses: str | None = None,
     ) -> ErrorFields | None:
         """Register one subscription, its fields as in the columns of `register`; the error fields if it is refused.
 

@@ -48,10 +48,6 @@ _MISTAKES = {
         "the subscription %r has the query %r: the two look swapped. The id comes first, and then the query, also in "
         "a dict of queries"
     ),
-    "binding": (
-        "the query of the subscription %r, %r, has `->`, which a filter reads as a minus and a comparison. A query "
-        'that binds variables needs language="xscl"'
-    ),
     "no_braces": "the subscription %r copies %r into its result as plain text. For its value, put it in braces",
     "misplaced_paths": "%s",
     "on_use": "%s",

@@ -6,7 +6,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Self
+from typing import Literal, Self
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -23,14 +23,22 @@ from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.hints import add_hints
 from sardonyx.subscriptions.tabular import PAUSED, SubscriptionBatch
 
-__all__ = ["register_batches", "register_one"]
+__all__ = ["Refuses", "register_batches", "register_one"]
+
+type Refuses = Literal["wrong", "useless"] | None
+"""Which valid queries a registration refuses.
+
+- "wrong": all that cannot mean what they say. That suits an author who can answer.
+- "useless": only those among them that match always or never, so that loading stops no working alert.
+- None: none. That suits queries that Sardonyx has written itself, and drafts that are only tried.
+"""
 
 _NEVER_MATCHING_TOLD = 100
 """Of so many filters that can never match `register_batches` says why; of the others how many they are."""
 
 
 def register_one(
-    index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool = True
+    index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool, refuses: Refuses
 ) -> list[str]:
     """Register a subscription, and return the warnings about it; raises `SubscriptionError`.
 
@@ -41,7 +49,7 @@ def register_one(
     before = meanings(index, [name]) if keep_state and has_joined and subscription.language == "xscl" else None
     # In one call: each return from the core takes the GIL from threads that match.
     found: list[tuple[bool, str]] = []
-    if (refused := index.register_one(**row, warnings=found, keep_state=keep_state)) is not None:
+    if (refused := index.register_one(**row, warnings=found, keep_state=keep_state, refuses=refuses)) is not None:
         error = from_core(refused["kind"], {**refused, "subscription_id": name})
         raise add_hints(error, subscription.query, subscription.language)
     warnings = restart_warnings(index, before) if before else []
@@ -133,6 +141,7 @@ def register_batches(
     index: _core.Index,
     batches: Iterable[SubscriptionBatch],
     stored: bool,
+    refuses: Refuses,
     has_joined: Callable[[], bool],
     on_progress: Callable[[int], None] | None,
     keep_state: bool,
@@ -168,7 +177,7 @@ def register_batches(
             refused = []
             if batch.table.num_rows:
                 before = meanings(index, join_ids(batch.table)) if keep_state and has_joined() else {}
-                refused = index.register(batch.table, stored, keep_state, merges.postpones_next())
+                refused = index.register(batch.table, stored, keep_state, merges.postpones_next(), refuses)
                 for _row, name, _fields in refused:
                     before.pop(name or "", None)
                 note("restarted", restart_warnings(index, before))

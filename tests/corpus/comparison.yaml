@@ -1,9 +1,23 @@
-- name: cmp-exponents-and-other-number-look-alikes
-  rule: Number ::= '-'? (Digits ('.' Digits?)? | '.' Digits) with XML white space around it; anything else is NaN
+- name: cmp-exponents-and-plus-signs
+  rule: a number may have a plus sign and an exponent, as an xs:double may
   documents:
     - <v>1e3</v>
     - <v>1E3</v>
     - <v>+7</v>
+    - <v>-3.99e-09</v>
+  libxml2: reads no plus sign
+  matches:
+    "/v = number(/v)": "++++"
+    "/v > 0": "+++-"
+    "/v < 0": "---+"
+    "/v = 1000": "++--"
+    "/v != 7": "++-+"
+- name: cmp-number-look-alikes
+  rule: a number is an xs:double other than INF and NaN, with XML white space around it; anything else is NaN
+  documents:
+    - <v>1e3.0</v>
+    - <v>e3</v>
+    - <v>+-7</v>
     - <v>0x10</v>
     - <v>1,000</v>
     - <v>1_000</v>
@@ -16,7 +30,7 @@
     - <v>-</v>
     - <v>7e</v>
     - "<v>\u0667</v>"
-  libxml2: reads exponents
+  libxml2: reads a lone minus sign, and an exponent without digits
   matches:
     "/v = number(/v)": "---------------"
     "number(/v) != number(/v)": "+++++++++++++++"

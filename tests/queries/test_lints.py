@@ -12,6 +12,7 @@ from sardonyx import Broker, BrokerSettings, Document, Fields, Subscription, _co
 from sardonyx.cli import main
 from sardonyx.store import Store
 
+pytestmark = pytest.mark.allows_misleading
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
 PLACES = {
     "xpath": ("xpath", "/e[CONDITION]"),

@@ -1,4 +1,4 @@
-"""Warnings of filters that can never match."""
+"""Warnings of filters that can never match, where the setting allows them."""
 
 from pathlib import Path
 
@@ -8,6 +8,7 @@ from click.testing import CliRunner
 from sardonyx import Broker
 from sardonyx.cli import main
 
+pytestmark = pytest.mark.allows_misleading
 HOPELESS = "//a[@date > '2017-01-01']"
 
 

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import json
+from itertools import batched
 from pathlib import Path
 
 import click
 
+from sardonyx.broker import Broker, CheckingBroker
 from sardonyx.cli import codes, common
+from sardonyx.errors import MisleadingQueryError
 from sardonyx.explanation import printable
-from sardonyx.model import Language, Subscription
+from sardonyx.model import DeadLetter, Language, Subscription
+from sardonyx.subscriptions import is_index
 from sardonyx.wording import counted
+
+_CHECKED_AT_ONCE = 100_000
 
 
 @click.command()
@@ -38,6 +44,8 @@ def check(
     standard error list the ignored columns. The exit code is 0 if all can be registered, 3 if any is refused, and 2
     if a file is unreadable.
 
+    Every query that cannot mean what it says counts as refused, also one that still loads from a file or an index.
+
     \b
     Examples:
       sardonyx check alerts.yaml
@@ -49,17 +57,30 @@ def check(
     given: list[Path | list[Subscription]] = [*sources, *files, common.inline_subscriptions(queries, language)]
     with common.failures():
         settings = common.settings_from(limits=limits)
-        population = common.load_population(given, namespaces, ignore_namespaces, settings, on_note=_print_note)
-    refused = population.report.refused
+        population = common.load_population(
+            given, namespaces, ignore_namespaces, settings, on_note=_print_note, kind=CheckingBroker
+        )
+        has_index = any(map(is_index, (*sources, *files)))
+        saved = _misleading(population.broker) if has_index else []
+    refused = [*saved, *population.report.refused]
     for letter in refused:
         if as_json:
             click.echo(json.dumps({"subscription_id": letter.subscription_id, "error": letter.error()}))
         else:
             click.echo(printable(str(letter)))
     if not as_json:
-        accepted = counted(len(population.broker), "subscription")
+        accepted = counted(len(population.broker) - len(saved), "subscription")
         click.echo(f"{accepted} can be registered, {len(refused):,} refused")
     context.exit(codes.REFUSED if refused else codes.FOUND)
+
+
+def _misleading(broker: Broker) -> list[DeadLetter]:
+    """The subscriptions of a broker that a new registration would refuse as misleading."""
+    letters: list[DeadLetter] = []
+    for names in batched(broker, _CHECKED_AT_ONCE, strict=False):
+        report = CheckingBroker(broker.settings).register_many([broker[name] for name in names])
+        letters += (letter for letter in report.refused if letter.kind in MisleadingQueryError.kinds)
+    return letters
 
 
 def _print_note(note: str) -> None:

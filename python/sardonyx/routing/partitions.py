@@ -32,7 +32,7 @@ __all__ = ["ExclusivePath", "Partitions", "compared_paths"]
 _BUCKETS = 16
 """Hash buckets for each partition in `Partitions.balanced`; a value that would fill two of them is placed by itself."""
 
-_NUMBER = re.compile(r"[ \t\r\n]*(-?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+))[ \t\r\n]*")
+_NUMBER = re.compile(r"[ \t\r\n]*([-+]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][-+]?[0-9]+)?)[ \t\r\n]*")
 
 
 @dataclass(frozen=True, slots=True)

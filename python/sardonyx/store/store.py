@@ -15,7 +15,7 @@ from typing import Any, Protocol
 import sqlalchemy as sa
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import MissingExtraError, UnknownSubscriptionError
 from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
@@ -134,7 +134,7 @@ class Store(Database):
         delay: timedelta | None = None,
         delivery: Delivery | None = None,
         part_rows: int | None = None,
-        judge: Callable[[], _core.Index] = _core.Index,
+        judge: Callable[[], _core.Index] = lambda: QuietBroker().index,
         on_progress: Callable[[int], None] | None = None,
     ) -> RegisterReport:
         """Register subscriptions, all in one transaction, from everything that `Broker.register_many` takes.
@@ -144,7 +144,8 @@ class Store(Database):
         written in batches of that size, one transaction each, and other writers can run in between.
 
         Those that the core refuses are in the report, and stop nothing: a former subscription of the same id stays.
-        `judge` makes the index that refuses them, by default an empty one. `generation` is the new version.
+        `judge` makes the index that refuses them, by default with the limits of the environment.
+        `generation` is the new version.
         `delay` delays their notifications: `match_waiting` creates them in batches. Joins are refused with a delay.
         `delivery` holds their delivery options in the service. Raises `SettingsError` for a delay that is not positive,
         or longer than 36,500 days. A column such as `enabled` pauses and resumes subscriptions.

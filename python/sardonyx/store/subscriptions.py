@@ -23,9 +23,17 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx import _core
-from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, SubscriptionFileError, from_core
+from sardonyx.errors import (
+    InvalidFieldError,
+    MisleadingQueryError,
+    SardonyxError,
+    SettingsError,
+    SubscriptionFileError,
+    from_core,
+)
 from sardonyx.joins.restarts import meanings
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces
+from sardonyx.registering import Refuses
 from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, status, tables
 from sardonyx.store.changes import ROWS, as_tables
@@ -117,6 +125,8 @@ class RegistrationPolicy:
 
     judge: Callable[[], _core.Index] = _core.Index
     """Makes a throwaway index, whose limits queries must meet."""
+    refuses: Refuses = "useless"
+    """Which misleading queries are refused. One that is stored under its id already never is."""
     checks_references: bool = False
     """Whether endpoints must exist, and joins must form no cycle with stored ones."""
     row_options: bool = False
@@ -289,8 +299,24 @@ class Registration:
     def _faults(self, table: pa.Table, index: _core.Index) -> dict[int, SardonyxError]:
         """The errors of the complete rows that are invalid by themselves. The others are compiled into `index`."""
         checked, wrong_lookups = admission.stand_ins(table, self._policy.lookups, self._owners)
-        errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table)) | dict(_compile(index, checked))
-        return errors | wrong_lookups
+        of_queries = dict(_compile(index, checked, self._policy.refuses))
+        misleading = [row for row, error in of_queries.items() if isinstance(error, MisleadingQueryError)]
+        if kept := self._with_stored_query(table, misleading):
+            of_queries = {row: of_queries[row] for row in of_queries.keys() - kept}
+            of_queries |= {kept[at]: error for at, error in _compile(index, checked.take(kept))}
+        errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table))
+        return errors | dict(sorted(of_queries.items())) | wrong_lookups
+
+    def _with_stored_query(self, table: pa.Table, rows: Sequence[int]) -> list[int]:
+        """Those of some rows that leave the query of a stored subscription as it is, as to pause or move it."""
+        if not rows:
+            return []
+        given = table.take(rows)
+        names = [self._policy.scope.stored(name) for name in given["subscription_id"].to_pylist()]
+        with self._database.reading() as connection:
+            stored = set(map(tuple, _stored(connection, list(filter(is_storable, names)), ["query", "language"])))
+        fields = zip(names, given["query"].to_pylist(), given["language"].to_pylist(), strict=True)
+        return [row for row, own in zip(rows, fields, strict=True) if own in stored]
 
     def _owners(self, ids: Sequence[str]) -> Mapping[str, str]:
         tenant = self._policy.scope.tenant
@@ -642,8 +668,9 @@ def unregister(
     return [name for name in names if name in missing or not is_storable(name)]
 
 
-def _compile(index: _core.Index, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
-    return ((row, from_core(fields["kind"], fields)) for row, _, fields in index.register(table.select(FIELDS)))
+def _compile(index: _core.Index, table: pa.Table, refuses: Refuses = None) -> Iterator[tuple[int, SardonyxError]]:
+    refused = index.register(table.select(FIELDS), refuses=refuses)
+    return ((row, from_core(fields["kind"], fields)) for row, _, fields in refused)
 
 
 def _streams_of_join(index: _core.Index, row: pa.Table) -> list[str | None]:

@@ -55,10 +55,6 @@ def _are_swapped(subscription_id: str, query: str) -> bool:
     return bool(_LIKE_ID.fullmatch(query) and re.search(_LIKE_QUERY, subscription_id))
 
 
-def _has_binding(query: str) -> bool:
-    return query.count("->") > sum(written.count("->") for written, _ in query_summary(query)["strings"])
-
-
 def _copied_expression(query: str) -> str | None:
     """A path, or a variable of the query, that stands in a constructor without braces."""
     for found in re.finditer(_WITHOUT_BRACES, re.sub(r"(?s)\(:.*?:\)", "", query)):
@@ -73,18 +69,17 @@ def log_mistake(subscription_id: str, query: str, language: str | None, losses: 
     if _are_swapped(subscription_id, query):
         losses.mistake("swapped", subscription_id, query)
     elif (language or "xpath") in FILTER_LANGUAGES:
-        if "->" in query and _has_binding(query):
-            losses.mistake("binding", subscription_id, query[:200])
+        return
     elif expression := _copied_expression(query[:_SEARCHED_CHARACTERS]):
         losses.mistake("no_braces", subscription_id, expression[:200])
 
 
 def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int], losses: LossLog) -> None:
     """`log_mistake` for the first suspects in a table of subscriptions with these `ids`, except the `skipped` rows."""
-    if not any(map(losses.wants, ("swapped", "binding", "no_braces"))):
+    if not any(map(losses.wants, ("swapped", "no_braces"))):
         return
     queries = table["query"]
-    is_unusual = pc.or_(pc.invert(pc.starts_with(queries, "/")), pc.match_substring_regex(queries, "->"))
+    is_unusual = pc.invert(pc.starts_with(queries, "/"))
     languages = table["language"].fill_null("xpath") if "language" in table.column_names else None
     if languages is not None and not pc.all(is_filter := pc.is_in(languages, pa.array(FILTER_LANGUAGES))).as_py():
         is_unusual = pc.if_else(is_filter, is_unusual, pc.match_substring_regex(queries, _WITHOUT_BRACES))

@@ -90,9 +90,9 @@ class UnreadableTally:
     >>> index = _core.Index()
     >>> index.register_one("dear", "/item[price > 100]")
     >>> tally = UnreadableTally(index)
-    >>> tally.add([Document("a", "<item><price>1e3</price></item>"), Document("b", "<item><price>7</price></item>")])
+    >>> tally.add([Document("a", "<item><price>1,500</price></item>"), Document("b", "<item><price>7</price></item>")])
     >>> print(tally.found[0])
-    1 unreadable value of price in 1 document: "1e3" at /item/price is not a number in XPath 1.0; the language ...
+    1 unreadable value of price in 1 document: "1,500" at /item/price is not a number; ...
     """
 
     def __init__(self, index: _core.Index, subscription_id: str | None = None) -> None:

@@ -125,6 +125,7 @@ impl From<Refusal> for Fields {
             Refusal::XPath(error) | Refusal::Join(RegisterError::Path(error)) => error.into(),
             Refusal::XQuery(error) => error.into(),
             Refusal::Join(cycle @ RegisterError::Cycle { .. }) => Fields::new("cycle", cycle.to_string()),
+            Refusal::Misleading(message) => Fields::new("misleading_query", message),
             internal @ Refusal::Internal(_) => Fields::new("internal", internal.to_string()),
         }
     }

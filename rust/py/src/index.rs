@@ -269,7 +269,7 @@ impl Index {
         self.subscriptions.view().contains(subscription_id)
     }
 
-    #[pyo3(signature = (table, stored=false, keep_state=false, postpone_merges=false))]
+    #[pyo3(signature = (table, stored=false, keep_state=false, postpone_merges=false, refuses=None))]
     fn register<'py>(
         &self,
         py: Python<'py>,
@@ -277,14 +277,17 @@ impl Index {
         stored: bool,
         keep_state: bool,
         postpone_merges: bool,
+        refuses: Option<&str>,
     ) -> PyResult<Bound<'py, PyList>> {
+        let admission = registration::admission(stored, refuses.filter(|_| !self.limits.allows_misleading_queries))?;
         let Batches(batches) = table;
         let merging = if postpone_merges { Merging::Postponed } else { Merging::AsDue };
         let refused = work(py, || {
             let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
             let mut limits = self.limits.query;
             limits.is_stored = stored;
-            let refused = registration::register(&self.subscriptions, &columns, limits, keep_state, merging)?;
+            let refused =
+                registration::register(&self.subscriptions, &columns, limits, admission, keep_state, merging)?;
             if columns.iter().map(|columns| columns.ids.len()).sum::<usize>() >= LARGE_BATCH {
                 memory::give_back();
             }
@@ -299,7 +302,7 @@ impl Index {
 
     #[pyo3(signature = (
         subscription_id, query, namespaces=None, ignore_namespaces=false, stream=None, language=None, notify_empty=false,
-        warnings=None, keep_state=false
+        warnings=None, keep_state=false, refuses=None
     ))]
     #[allow(clippy::too_many_arguments)] // the fields of a subscription
     fn register_one<'py>(
@@ -314,7 +317,9 @@ impl Index {
         notify_empty: bool,
         warnings: Option<&Bound<'py, PyList>>,
         keep_state: bool,
+        refuses: Option<&str>,
     ) -> PyResult<Option<Bound<'py, PyDict>>> {
+        let admission = registration::admission(false, refuses.filter(|_| !self.limits.allows_misleading_queries))?;
         let row = One { subscription_id, query, namespaces, ignore_namespaces, stream, language, notify_empty };
         let warns = warnings.is_some();
         let (refused, found) = work(py, || {
@@ -322,6 +327,7 @@ impl Index {
                 &self.subscriptions,
                 &[Columns::one(&row)],
                 self.limits.query,
+                admission,
                 keep_state,
                 Merging::AsDue,
             )?;

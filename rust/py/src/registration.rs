@@ -8,8 +8,9 @@ use arrow_array::{Array, BooleanArray, RecordBatch, StringArray};
 use arrow_schema::DataType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use sardonyx_core::subscriptions::{Language, SubscriptionSpec, Subscriptions, decompose};
+use sardonyx_core::subscriptions::{Admission, Language, SubscriptionSpec, Subscriptions, decompose};
 use sardonyx_index::population::Merging;
+use sardonyx_query::lint::Severity;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -198,11 +199,23 @@ pub(crate) fn given<T>(batches: &[Columns], take: impl FnOnce(&[SubscriptionSpec
 
 /// Why a subscription is refused, and that `xpath3` takes what `xpath` does not.
 fn with_hint(mut fields: Fields, given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Fields {
-    let is_untold = given.language == Language::XPath && !fields.message.contains("xpath3");
+    let is_untold =
+        given.language == Language::XPath && fields.kind != "misleading_query" && !fields.message.contains("xpath3");
     if is_untold && decompose(&SubscriptionSpec { language: Language::XPath3, ..*given }, limits).is_ok() {
         fields.message.push_str("; the query is valid in the language 'xpath3'");
     }
     fields
+}
+
+/// What a registration accepts, given the least severity that it `refuses`.
+pub(crate) fn admission(is_stored: bool, refuses: Option<&str>) -> PyResult<Admission> {
+    match refuses {
+        _ if is_stored => Ok(Admission::Stored),
+        None => Ok(Admission::Valid),
+        Some("wrong") => Ok(Admission::Below(Severity::Wrong)),
+        Some("useless") => Ok(Admission::Below(Severity::Useless)),
+        Some(other) => Err(PyValueError::new_err(format!("refuses is {other:?}; it must be 'wrong' or 'useless'"))),
+    }
 }
 
 /// Registers batches; gives the rows that were refused.
@@ -210,11 +223,12 @@ pub(crate) fn register(
     subscriptions: &Subscriptions,
     batches: &[Columns],
     limits: QueryLimits,
+    admission: Admission,
     keep_state: bool,
     merging: Merging,
 ) -> Result<Refused, Failed> {
     given(batches, |given, mut refused| {
-        refused.extend(subscriptions.register_with(given, limits.is_stored, keep_state, merging)?.into_iter().map(
+        refused.extend(subscriptions.register_with(given, admission, keep_state, merging)?.into_iter().map(
             |(row, refusal)| {
                 // Rows ascend.
                 let at = given.partition_point(|entry| entry.row < row);

@@ -24,11 +24,18 @@ pub(crate) struct AllLimits {
     pub(crate) query: QueryLimits,
     /// The most bytes of results of one document.
     pub(crate) output_bytes: usize,
+    /// Whether a registration accepts queries that cannot mean what they say.
+    pub(crate) allows_misleading_queries: bool,
 }
 
 impl Default for AllLimits {
     fn default() -> AllLimits {
-        AllLimits { document: Limits::default(), query: QueryLimits::default(), output_bytes: 64 << 20 }
+        AllLimits {
+            document: Limits::default(),
+            query: QueryLimits::default(),
+            output_bytes: 64 << 20,
+            allows_misleading_queries: false,
+        }
     }
 }
 
@@ -57,6 +64,10 @@ impl AllLimits {
                 "output_bytes" => &mut limits.output_bytes,
                 "json_documents" => {
                     document.json_documents = value.extract()?;
+                    continue;
+                }
+                "allow_misleading_queries" => {
+                    limits.allows_misleading_queries = value.extract()?;
                     continue;
                 }
                 "doctype" => {

@@ -8,14 +8,14 @@ from fastapi.testclient import TestClient
 
 
 def test_a_backtest_counts_unreadable_values_in_the_api_and_the_console(client: TestClient) -> None:
-    prices = ["2e3", "5", "2e3", "&lt;b&gt;"]
+    prices = ["INF", "5", "INF", "&lt;b&gt;"]
     numbers = [client.post("/v1/streams/s/documents", content=f"<a n='{n}'><p>{p}</p></a>").json()["number"]
                for n, p in enumerate(prices)]  # fmt: skip
     found = client.post("/v1/backtest", json={"draft": {"query": "/a[p > 1]"}}).json()
-    example = {"value": "2e3", "path": "/a/p", "document": numbers[2], "advice": "the language `xpath3` reads it"}
+    example = {"value": "INF", "path": "/a/p", "document": numbers[2], "advice": "the language `xpath3` reads it"}
     assert found["matched"] == 1
     assert found["unreadable"] == [
-        {"name": "p", "problem": "is not a number in XPath 1.0", "values": 2, "documents": 2, "examples": [example]}
+        {"name": "p", "problem": "is not a number", "values": 2, "documents": 2, "examples": [example]}
     ]
     registered = client.put("/v1/subscriptions/dear", json={"query": "/a[p > 10]"})
     for response in (

@@ -11,7 +11,7 @@ PREFIXES = ("p", "q")
 URIS = ("urn:1", "urn:2", "urn:1/")
 VALUES = (
     "7", "x", "", "y", "07", "007", " 7.0 ", "7.5", "-0", "0", "NaN", "1e3", "xy", "x y", " x", "-1", "10", "2",
-    "Infinity", "é", "a", "true", "&<>", "it's", "+7", "7.", ".5", "\u00a07", "🙂", "-7", "x-y", "\t7\n", "X",
+    "Infinity", "é", "a", "true", "&<>", "it's", "7+", "7.", ".5", "\u00a07", "🙂", "-7", "x-y", "\t7\n", "X",
 )  # fmt: skip
 LANGUAGES = ("en", "en-GB", "EN", "", "fr", "english")
 PI_TARGETS = ("t", "u", "a")
@@ -50,7 +50,7 @@ class _Writer:
         form = self.pick.below(20)
         if form == 19 and value:
             self.out.append("<![CDATA[" + value + "]]>")
-        elif form == 18 and value != "1e3":  # written plainly, so that the oracle's mapping finds it
+        elif form == 18:
             self.out.append("".join(f"&#{ord(c)};" for c in value))
         elif form == 17 and self.entities:
             self.out.append(self.pick.of(("&e;", "&m;")))

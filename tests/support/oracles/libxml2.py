@@ -119,9 +119,10 @@ class Oracle:
 
 # --- deviations undone by mapping -------------------------------------------------------------------------------------
 
-# XPath 1.0 has no exponents (section 3.7, Number): "1e3" is NaN. libxml2 reads 1000, and "7e" as 7. Another letter in
-# the same places, in document and expression, keeps comparisons as they were.
-_EXPONENT = re.compile(r"(?<=[0-9.])[eE](?=[-+0-9'\"<])")
+# An exponent needs digits, but libxml2 reads "7e" as 7. Another letter in the same places, in document and expression,
+# keeps comparisons as they were. It does not read a plus sign either, so the generators write none before a number:
+# tests/queries/test_numbers.py compares those with Saxon.
+_EXPONENT = re.compile(r"(?<=[0-9.])[eE](?=[-+]?['\"<])")
 
 
 def mapped(text: str) -> str:

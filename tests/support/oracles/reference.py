@@ -15,7 +15,7 @@ from tests.support.generators.syntax import Call, Expression, Negation, Operatio
 from tests.support.oracles.reference_tree import XML_NAMESPACE, Node
 
 Value = list[Node] | bool | float | str
-_NUMBER = re.compile(r"[ \t\r\n]*(-?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+))[ \t\r\n]*")
+_NUMBER = re.compile(r"[ \t\r\n]*([-+]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][-+]?[0-9]+)?)[ \t\r\n]*")
 _REVERSE = {"ancestor", "ancestor-or-self", "preceding", "preceding-sibling"}
 
 

@@ -155,11 +155,36 @@ BEGIN
 END
 $$;
 
--- number() of XPath 1.0; null for what is no number. A plain cast would take '1e3', and fail for ''.
-CREATE OR REPLACE FUNCTION xpath_number(value text) RETURNS double precision LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN (length(value) < 300 OR length(btrim(value, E' \t\r\n')) < 300)
-        AND value ~ E'^[ \t\r\n]*-?([0-9]+([.][0-9]*)?|[.][0-9]+)[ \t\r\n]*$'
-        THEN btrim(value, E' \t\r\n')::double precision + 0.0 END
+-- number() as the core reads it; null for what is no number. A plain cast would take 'NaN', and fail for '' and '1e999'.
+CREATE OR REPLACE FUNCTION xpath_number(value text) RETURNS double precision LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    parts text[];
+    digits text;
+    -- The number is 0.digits times ten to this power.
+    power numeric;
+    magnitude numeric;
+BEGIN
+    IF value !~ E'^[ \t\r\n]*[-+]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][-+]?[0-9]+)?[ \t\r\n]*$' THEN
+        RETURN NULL;
+    ELSIF length(value) < 200 AND value !~ '[eE][-+]?[0-9]{3}' THEN
+        RETURN btrim(value, E' \t\r\n')::double precision + 0.0;
+    END IF;
+    parts := regexp_match(btrim(value, E' \t\r\n'), '^([-+]?)([0-9]*)[.]?([0-9]*)[eE]?([-+]?)0*([0-9]*)$');
+    digits := ltrim(parts[2] || parts[3], '0');
+    power := length(digits) - length(parts[3]) + (parts[4] || '0' || left(parts[5], 12))::numeric;
+    IF digits = '' OR power < -330 THEN
+        RETURN 0.0;
+    END IF;
+    -- Of the digits beyond those that a double can depend on, it only counts whether any is not zero.
+    digits := left(digits, 800) || (substr(digits, 801) ~ '[1-9]')::integer;
+    magnitude := ('0.' || digits || 'e' || least(power, 310))::numeric;
+    IF magnitude * 2::numeric ^ 1075 <= 1 THEN
+        RETURN 0.0;
+    ELSIF magnitude >= 2::numeric ^ 1024 - 2::numeric ^ 970 THEN
+        RETURN (parts[1] || 'Infinity')::double precision;
+    END IF;
+    RETURN (parts[1] || magnitude)::double precision;
+END
 $$;
 
 -- How `condition.value` writes a number: by its bits.
@@ -308,15 +333,18 @@ BEGIN
             quote_literal(document_id)
             USING HINT = 'Compare string(a) in place of the element a, or use Store.publish.';
     END IF;
-    -- libxml2 may round a fraction of over 15 digits to the other side of a bound. A filter that reads text as a number
-    -- has one of the two guards of numbers.py.
-    IF content::text ~ '[>"'']\s*-?(?=[0-9]*[.][0-9]*\s*[<"''])[0-9.]{17}' THEN
-        IF EXISTS (
-            SELECT FROM verification AS k
-            WHERE k.number = ANY (filters) AND (k.xpath LIKE '%contains(., ''E'')%' OR k.xpath LIKE '%''eE|''%')
-        ) THEN
+    -- libxml2 may round a fraction of over 15 digits to the other side of a bound. Every filter that reads text as a
+    -- number has a guard that replaces the plus sign (rewrite/libxml2/numbers.rs).
+    IF content::text ~ '[>"'']\s*[-+]?(?=[0-9]*[.][0-9]*([eE][-+]?[0-9]+)?\s*[<"''])[0-9.]{17}' THEN
+        IF EXISTS (SELECT FROM verification AS k WHERE k.number = ANY (filters) AND k.xpath LIKE '%''+'', ''0%') THEN
             RAISE WARNING 'sardonyx: document % has a fraction of over 15 digits, which filters may round wrongly',
                 quote_literal(document_id) USING HINT = 'Write at most 15 digits, or use Store.publish.';
+        END IF;
+    -- It reads 1.1e2 as a little more than 110. Only the comparison of nodes with a constant makes up for that.
+    ELSIF content::text ~ '[>"'']\s*[-+]?([0-9]*[.][0-9]+[eE][-+]?|[0-9]+[eE]-)[0-9]+\s*[<"'']' THEN
+        IF EXISTS (SELECT FROM verification AS k WHERE k.number = ANY (filters) AND k.xpath LIKE '%''+'', ''00''%') THEN
+            RAISE WARNING 'sardonyx: document % has a fraction with an exponent, which filters may round wrongly',
+                quote_literal(document_id) USING HINT = 'Compare the node itself with a constant, or use Store.publish.';
         END IF;
     END IF;
     RETURN content;

@@ -43,6 +43,7 @@ from sardonyx.publishing.quotas import exceeded
 from sardonyx.publishing.recipients import DraftRecipient
 from sardonyx.publishing.references import UNSTORED, References
 from sardonyx.publishing.tenants.meter import Meter
+from sardonyx.registering import Refuses
 from sardonyx.reports import RegisterReport
 from sardonyx.service.accounts import backtesting, join_backtests, retries
 from sardonyx.service.accounts.changes import Change, ChangedMeanwhileError, Definition, existing, written_state
@@ -382,7 +383,9 @@ class Account(Queries):
             self._publishing.delayed.catch_up()  # or the next publisher would wait for that
         is_replayed = known is not None and subscription.language == "xscl" and self.keeps_state_in_pause(known)
         mover = Mover(self.stages)
-        registration = self._registration(wishes, delay, may_publish, status, mover, replay, unchanged, before_commit)
+        registration = self._registration(
+            wishes, delay, may_publish, status, mover, replay, "wrong", unchanged, before_commit
+        )
         report = registration.run([subscription], part_rows=_PART_ROWS)
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
@@ -461,7 +464,9 @@ class Account(Queries):
         with self.metered():
             if isinstance(subscriptions, str | os.PathLike):
                 subscriptions = with_options(read(subscriptions, defaults, for_service=True))
-            registration = self._registration(wishes, delay, may_publish, Status(at=self.clock.now()), mover, replay)
+            registration = self._registration(
+                wishes, delay, may_publish, Status(at=self.clock.now()), mover, replay, "useless"
+            )
             report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
         self.stages.tenants.strikes.forgive_all(self.scope.prefix)
         self._publishing.refresh()
@@ -486,7 +491,7 @@ class Account(Queries):
 
     def _registration(
         self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status, mover: Mover,
-        replay: bool | None, precondition: Callable[[Any], None] | None = None,
+        replay: bool | None, refuses: Refuses, precondition: Callable[[Any], None] | None = None,
         before_commit: Callable[[Any], None] | None = None,
     ) -> Registration:  # fmt: skip
         def publish_refusal(stream: str) -> str | None:
@@ -497,6 +502,7 @@ class Account(Queries):
 
         policy = RegistrationPolicy(
             lambda: QuietBroker(self.settings.broker).index,
+            refuses=refuses,
             checks_references=True,
             row_options=True,
             check_area=read_area,

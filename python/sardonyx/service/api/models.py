@@ -590,7 +590,7 @@ class UnreadableState(Model):
     """The values that the query could not read at nodes of one name, for one reason."""
 
     name: str = Field(description="The name of the nodes.", examples=["@value"])
-    problem: str = Field(description="What is wrong with each value.", examples=["is not a number in XPath 1.0"])
+    problem: str = Field(description="What is wrong with each value.", examples=["is not a number"])
     values: Number = Field(description="How many values there are.")
     documents: Number = Field(description="How many documents have any.")
     examples: list[UnreadableValueState] = Field(description="Up to five different values.")

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from sardonyx.broker import QuietBroker, load_index, open_broker
+from sardonyx.broker import LoadingBroker, QuietBroker, load_index, open_broker
 from sardonyx.errors import SardonyxError, SubscriptionFileError
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.settings import BrokerSettings
@@ -120,7 +120,7 @@ class FileSource(Source):
     def _read(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:
         if is_index(self._path):
             return Built(self._version, load_index(self._path, settings, kind=QuietBroker))
-        broker, report = open_broker(self._path, settings, defaults=defaults, kind=QuietBroker)
+        broker, report = open_broker(self._path, settings, defaults=defaults, kind=LoadingBroker)
         refused = tuple(
             replace(each, message=self._located(each.message), source=each.source and self._located(each.source))
             for each in report.refused

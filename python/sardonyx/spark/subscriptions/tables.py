@@ -17,7 +17,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
-from sardonyx.broker import QuietBroker
+from sardonyx.broker import LoadingBroker
 from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.jvm.access import MissingMemberError
@@ -49,7 +49,7 @@ _BELOW_TABLE = re.compile(r"(?:/[^/]*=[^/]*)*/[^/]*$")
 
 def registered(version: object, subscriptions: Any, settings: BrokerSettings, defaults: Defaults | None) -> Built:
     """Index a DataFrame, classic or of Spark Connect, or anything that `Broker.register_many` takes."""
-    broker = QuietBroker(settings)
+    broker = LoadingBroker(settings)
     rows = subscriptions.toArrow() if hasattr(subscriptions, "sparkSession") else subscriptions
     report = broker.register_many(rows, defaults=defaults)
     return Built(version, broker, report.refused, report.warnings, withdrawn=withdrawn_in(report))

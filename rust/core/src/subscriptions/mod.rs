@@ -7,6 +7,7 @@
 mod decompose;
 mod interest;
 mod never;
+mod refusals;
 mod register;
 mod relative_paths;
 mod saved;
@@ -18,7 +19,7 @@ mod warnings;
 
 pub use decompose::{Decomposed, decompose};
 pub use interest::{Interest, RoutingFilter, deciding_needs, interest_of};
-pub use register::{Language, Refusal, Refused, SubscriptionSpec, panic_message};
+pub use register::{Admission, Language, Refusal, Refused, SubscriptionSpec, panic_message};
 pub use saved::{Loading, Origin};
 pub use searches::searches;
 pub use unindexed::Unindexed;

@@ -8,14 +8,14 @@ use sardonyx_query::ir::display::Printer;
 use sardonyx_query::lint::never::Judge;
 
 /// Judges the rows of one segment.
-struct Hopeless<'v> {
+pub(super) struct Hopeless<'v> {
     segment: &'v Segment,
     view: sardonyx_index::SegmentView<'v>,
     constants: Vec<ConstantRef<'v>>,
 }
 
 impl<'v> Hopeless<'v> {
-    fn new(segment: &'v Segment) -> Hopeless<'v> {
+    pub(super) fn new(segment: &'v Segment) -> Hopeless<'v> {
         Hopeless { segment, view: segment.view(), constants: Vec::new() }
     }
 

@@ -1,6 +1,7 @@
 //! Registering subscriptions of all languages at once.
 
 use super::Subscriptions;
+use super::refusals::misleading_filters;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_index::build::bulk;
@@ -9,7 +10,7 @@ use sardonyx_index::{Compiled, Compiler, Dialect, Segment, SegmentBuilder};
 use sardonyx_query::ir::alternatives::IGNORING;
 use sardonyx_query::ir::cells::Query;
 use sardonyx_query::ir::symbols::SymbolTable;
-use sardonyx_query::lint::Linter;
+use sardonyx_query::lint::{Lint, Linter, Severity};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::xquery;
@@ -104,6 +105,27 @@ impl<'a> SubscriptionSpec<'a> {
     }
 }
 
+/// Which valid queries a registration accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// All, and they may be [stored ones](QueryLimits::is_stored).
+    Stored,
+    /// All.
+    Valid,
+    /// Those that have no lint, or one of less than this severity.
+    Below(Severity),
+}
+
+impl Admission {
+    /// The warning about a query that it accepts with this lint.
+    fn warning(self, lint: Option<Lint>) -> Result<Option<String>, Refusal> {
+        match (self, lint) {
+            (Admission::Below(bound), Some(lint)) if lint.severity >= bound => Err(Refusal::Misleading(lint.message)),
+            (_, lint) => Ok(lint.map(|lint| lint.message)),
+        }
+    }
+}
+
 /// Why a subscription is refused.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Refusal {
@@ -116,6 +138,9 @@ pub enum Refusal {
     /// It is a join that can not be registered.
     #[error(transparent)]
     Join(#[from] sardonyx_join::RegisterError),
+    /// It is valid, but cannot mean what it says.
+    #[error("{0}")]
+    Misleading(String),
     /// The core panicked at it.
     #[error("internal error of the core, please report it: {0}")]
     Internal(String),
@@ -133,10 +158,10 @@ impl Subscriptions {
     /// # Errors
     /// If a population outgrew what one segment can number; nothing is changed then.
     pub fn register(&self, given: &[SubscriptionSpec<'_>]) -> Result<Refused, CapacityError> {
-        self.register_with(given, false, false, Merging::AsDue)
+        self.register_with(given, Admission::Valid, false, Merging::AsDue)
     }
 
-    /// As [`Self::register`], for subscriptions that may be [stored ones](QueryLimits::is_stored).
+    /// As [`Self::register`], with a choice of what is accepted.
     /// With `keep_state`, a join that means the same as the join that it replaces keeps that state. After
     /// registrations with [`Merging::Postponed`], call [`Self::end_postponing`].
     ///
@@ -145,17 +170,19 @@ impl Subscriptions {
     pub fn register_with(
         &self,
         given: &[SubscriptionSpec<'_>],
-        is_stored: bool,
+        admission: Admission,
         keep_state: bool,
         merging: Merging,
     ) -> Result<Refused, CapacityError> {
-        let limits = QueryLimits { is_stored, ..self.compiling.limits };
+        let limits = QueryLimits { is_stored: admission == Admission::Stored, ..self.compiling.limits };
         let began = Instant::now();
         let of =
             |language| -> Rows<'_, '_> { given.iter().filter(|row| row.language.population() == language).collect() };
         let mut refused: Refused = Vec::new();
-        let filters = unless_it_panics(of(Language::XPath), &mut refused, |rows| self.filters_of(rows, limits))?;
-        let plans = unless_it_panics(of(Language::XQuery), &mut refused, |rows| Ok(self.plans_of(rows, limits)))?;
+        let filters =
+            unless_it_panics(of(Language::XPath), &mut refused, |rows| admitted_filters(rows, limits, admission))?;
+        let plans =
+            unless_it_panics(of(Language::XQuery), &mut refused, |rows| Ok(self.plans_of(rows, limits, admission)))?;
         // Joins first, which take long to add; then always in this order, so that nobody waits for each other.
         let mut joins = self.joins().change();
         let own = of(Language::Xscl);
@@ -163,7 +190,7 @@ impl Subscriptions {
             let current = joins.next().clone();
             let next = unless_it_panics(own, &mut refused, |rows| {
                 let mut next = current.clone();
-                let refused = self.add_joins(&mut next, rows, limits, keep_state);
+                let refused = self.add_joins(&mut next, rows, limits, admission, keep_state);
                 Ok((next, refused))
             })?;
             joins.replace(next);
@@ -198,22 +225,7 @@ impl Subscriptions {
         self.transformations.merge_postponed(waits)
     }
 
-    fn filters_of(
-        &self,
-        rows: &[&SubscriptionSpec<'_>],
-        limits: QueryLimits,
-    ) -> Result<(Segment, Refused), CapacityError> {
-        let registrations = rows.iter().map(|row| {
-            let context =
-                StaticContext { namespaces: row.namespaces, ignore_namespaces: row.ignore_namespaces, limits };
-            let dialect = row.language.dialect().unwrap_or_default();
-            bulk::Registration { row: row.row, id: row.id, stream: row.stream, query: row.query, dialect, context }
-        });
-        let (builder, errors): (SegmentBuilder, _) = bulk::build(registrations)?;
-        Ok((builder.freeze(), errors.into_iter().map(|(row, error)| (row, error.into())).collect()))
-    }
-
-    fn plans_of(&self, rows: &[&SubscriptionSpec<'_>], limits: QueryLimits) -> (Plans, Refused) {
+    fn plans_of(&self, rows: &[&SubscriptionSpec<'_>], limits: QueryLimits, admission: Admission) -> (Plans, Refused) {
         let bindings: Vec<_> = rows.iter().map(|row| row.bindings()).collect();
         let unparsed: Vec<UnparsedRegistration<'_>> = rows
             .iter()
@@ -227,12 +239,17 @@ impl Subscriptions {
                 notify_empty: row.notify_empty,
             })
             .collect();
-        let mut refused = Vec::new();
+        let (mut refused, mut linter) = (Vec::new(), Linter::default());
         // What was parsed takes more memory than what is kept of it, so it is never all there.
         let plans = parse_all(&unparsed, limits, |parsed| {
-            let accepted = parsed
-                .filter_map(|parsed| parsed.map_err(|(row, _, error)| refused.push((row, Refusal::from(error)))).ok());
-            Plans::new(self.compiling.clone(), accepted)
+            let accepted = parsed.zip(rows).filter_map(|(parsed, row)| {
+                let linted = parsed.map_err(|(.., error)| Refusal::from(error)).and_then(|own| {
+                    let warning = admission.warning(linter.transformation(&own.module, &own.query, &own.namespaces))?;
+                    Ok((own, warning.map(Box::from)))
+                });
+                linted.map_err(|refusal| refused.push((row.row, refusal))).ok()
+            });
+            Plans::with_warnings(self.compiling.clone(), accepted)
         });
         (plans, refused)
     }
@@ -242,36 +259,65 @@ impl Subscriptions {
         next: &mut sardonyx_join::Population,
         rows: &[&SubscriptionSpec<'_>],
         limits: QueryLimits,
+        admission: Admission,
         keep_state: bool,
     ) -> Refused {
         let (mut refused, mut linter): (Refused, _) = (Vec::new(), Linter::default());
         for row in rows {
             let bindings = row.bindings();
             let context = xquery::parser::StaticContext { namespaces: &bindings, limits };
-            let outcome =
-                linter.parse_join(row.query, &context).map_err(Refusal::from).and_then(|(parsed, warning)| {
-                    let namespaces = bindings.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
-                    let join = sardonyx_join::Registration {
-                        id: Arc::from(row.id),
-                        query: Arc::from(row.query),
-                        namespaces: namespaces.collect(),
-                        stream: row.stream.map(Arc::from),
-                        parsed,
-                    };
-                    if keep_state { next.add_or_reword(join) } else { next.add(join) }?;
-                    let warning =
-                        next.empty_window_warning(row.id).or(warning).or_else(|| next.hot_key_warning(row.id));
-                    if keep_state || warning.is_some() {
-                        next.set_warning(row.id, warning.map(Arc::from));
-                    }
-                    Ok(())
-                });
+            let outcome = linter.parse_join(row.query, &context).map_err(Refusal::from).and_then(|(parsed, lint)| {
+                let warning = admission.warning(lint)?;
+                let namespaces = bindings.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
+                let join = sardonyx_join::Registration {
+                    id: Arc::from(row.id),
+                    query: Arc::from(row.query),
+                    namespaces: namespaces.collect(),
+                    stream: row.stream.map(Arc::from),
+                    parsed,
+                };
+                if keep_state { next.add_or_reword(join) } else { next.add(join) }?;
+                let warning = next.empty_window_warning(row.id).or(warning).or_else(|| next.hot_key_warning(row.id));
+                if keep_state || warning.is_some() {
+                    next.set_warning(row.id, warning.map(Arc::from));
+                }
+                Ok(())
+            });
             if let Err(refusal) = outcome {
                 refused.push((row.row, refusal));
             }
         }
         refused
     }
+}
+
+/// The segment of the filters that are accepted. Lints read a segment, so it is built again if they refuse any.
+fn admitted_filters(
+    rows: &[&SubscriptionSpec<'_>],
+    limits: QueryLimits,
+    admission: Admission,
+) -> Result<(Segment, Refused), CapacityError> {
+    let (segment, invalid) = filters_of(rows, limits)?;
+    let Admission::Below(bound) = admission else { return Ok((segment, invalid)) };
+    let misleading = misleading_filters(&segment, rows, limits, bound);
+    if misleading.is_empty() {
+        return Ok((segment, invalid));
+    }
+    drop(segment);
+    let is_left = |row: &&SubscriptionSpec<'_>| misleading.binary_search_by_key(&row.row, |(row, _)| *row).is_err();
+    let (segment, mut refused) = filters_of(&rows.iter().copied().filter(is_left).collect::<Vec<_>>(), limits)?;
+    refused.extend(misleading);
+    Ok((segment, refused))
+}
+
+fn filters_of(rows: &[&SubscriptionSpec<'_>], limits: QueryLimits) -> Result<(Segment, Refused), CapacityError> {
+    let registrations = rows.iter().map(|row| {
+        let context = StaticContext { namespaces: row.namespaces, ignore_namespaces: row.ignore_namespaces, limits };
+        let dialect = row.language.dialect().unwrap_or_default();
+        bulk::Registration { row: row.row, id: row.id, stream: row.stream, query: row.query, dialect, context }
+    });
+    let (builder, errors): (SegmentBuilder, _) = bulk::build(registrations)?;
+    Ok((builder.freeze(), errors.into_iter().map(|(row, error)| (row, error.into())).collect()))
 }
 
 /// Makes something of subscriptions. If that panics, those at fault are refused, and it is made of the others: no

@@ -61,7 +61,7 @@ impl View {
 }
 
 /// The subscriptions of a segment that stand out; none if more than `most` signatures or rows would have to be screened.
-fn screened<'v, S: Screen>(
+pub(super) fn screened<'v, S: Screen>(
     segment: &'v Segment,
     most: usize,
     screen_of: impl Fn(&'v Segment) -> S,

@@ -66,7 +66,7 @@ impl Pitfalls {
 }
 
 /// Finds the rows of one segment that may mislead.
-struct Misleading<'v> {
+pub(super) struct Misleading<'v> {
     segment: &'v Segment,
     view: sardonyx_index::SegmentView<'v>,
     /// For the first cells of the segment, whether there is a pitfall in the cell or below it.
@@ -77,7 +77,7 @@ struct Misleading<'v> {
 }
 
 impl<'v> Misleading<'v> {
-    fn new(segment: &'v Segment) -> Misleading<'v> {
+    pub(super) fn new(segment: &'v Segment) -> Misleading<'v> {
         Misleading { segment, view: segment.view(), has_pitfall: Vec::new(), last: None, constants: Vec::new() }
     }
 }
@@ -106,7 +106,7 @@ impl Screen for Misleading<'_> {
         self.view.constants(signature, row, &mut self.constants);
         let printer = pitfalls.printer(self.segment, &self.constants, &[]);
         let subject = Subject { printer, usage: Usage::Filter, written: "" };
-        pitfalls.computes_pattern || subject.first_warning(&pitfalls.pitfalls).is_some()
+        pitfalls.computes_pattern || subject.worst(&pitfalls.pitfalls).is_some()
     }
 }
 
@@ -127,8 +127,8 @@ impl View {
             view.constants(&signature, row, &mut constants);
             let prefixes = segment.prefixes_of(subscription);
             let printer = pitfalls.printer(segment, &constants, &prefixes);
-            let warning = Subject { printer, usage, written: written(place) }.first_warning(&pitfalls.pitfalls);
-            found.extend(warning.map(|warning| (place, warning)));
+            let lint = Subject { printer, usage, written: written(place) }.worst(&pitfalls.pitfalls);
+            found.extend(lint.map(|lint| (place, lint.message)));
         }
         let plans = &self.transformations;
         if !plans.is_empty() || !self.joins.is_empty() {

@@ -432,7 +432,7 @@ fn misleading_queries_get_a_warning() {
     ] {
         let found = Linter::default().transformation(&parsed(text), text, &[]);
         assert_eq!(found.is_some(), said.is_some(), "{text}: {found:?}");
-        assert!(found.iter().zip(said).all(|(found, said)| found.contains(said)), "{text}: {found:?}");
+        assert!(found.iter().zip(said).all(|(found, said)| found.message.contains(said)), "{text}: {found:?}");
     }
     let registration = |id: &str, query: &str| Registration {
         id: id.into(),
@@ -443,7 +443,11 @@ fn misleading_queries_get_a_warning() {
         module: parsed(query),
     };
     let given = [("a", "exists(/b)"), ("b", "exists(/b)"), ("a", "/b")].map(|(id, query)| registration(id, query));
-    let segment = Segment::new(CompileOptions::default(), given);
+    let linted = given.into_iter().map(|registration| {
+        let lint = Linter::default().transformation(&registration.module, &registration.query, &[]);
+        (registration, lint.map(|lint| lint.message.into()))
+    });
+    let segment = Segment::with_warnings(CompileOptions::default(), linted);
     assert_eq!((segment.warning_of(0), segment.warning_of(1).is_some()), (None, true));
 }
 

@@ -452,7 +452,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Reads the exponent of the number at `start`, and writes that number without it, since XPath 1.0 has no exponents.
+    /// Reads the exponent of the number at `start`, and writes that number without it, so that it is also a decimal.
     #[inline(never)]
     fn exponent(&mut self, start: usize) -> Outcome {
         let (source, letter) = (self.input.text, self.at);

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The version of the compiled filters. Raise it with every change to sections, cells, normalisation or the choice of
 /// access predicates. Files with a lower version are recompiled when they are loaded.
-pub const LAYOUT: u64 = 7;
+pub const LAYOUT: u64 = 8;
 const HEAD_BYTES: usize = HEADER_BYTES + Section::ALL.len() * 16;
 const _: () = assert!(HEAD_BYTES.is_multiple_of(8));
 

@@ -57,7 +57,7 @@ pub fn parse_decimal<'a>(text: &str) -> Outcome<Atomic<'a>> {
 /// The `xs:double` that a text stands for (XML Schema 1.1 part 2, §3.3.5), white space around it allowed.
 pub fn parse_double(text: &str) -> Option<f64> {
     let text = trim(text);
-    // Long numbers, as XPath 1.0 reads them: they have no exponent there.
+    // That function is faster for long numbers.
     if text.len() > 4096
         && let number = to_number(text)
         && !number.is_nan()

@@ -2,19 +2,21 @@
 
 use crate::library::text::trim;
 
-/// The number that a string denotes: optional white space, an optional minus sign, digits with at most one point;
-/// anything else, exponents included, is NaN.
+/// The number that a string denotes: an `xs:double` other than `INF` and `NaN`, with optional white space. Anything
+/// else is NaN. The plus sign and the exponent are a departure from XPath 1.0.
 pub fn to_number(text: &str) -> f64 {
     let trimmed = trim(text);
-    let digits = trimmed.strip_prefix('-').unwrap_or(trimmed);
+    let digits = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
+    let is_negative = trimmed.starts_with('-');
     if digits.len() > LONG {
-        return long_number(digits).copysign(if digits.len() < trimmed.len() { -1.0 } else { 1.0 });
+        return long_number(digits).copysign(if is_negative { -1.0 } else { 1.0 });
     }
     let (mut integer, mut point) = (0u64, None);
     for (at, byte) in digits.bytes().enumerate() {
         match byte {
             b'0'..=b'9' => integer = integer.wrapping_mul(10).wrapping_add(u64::from(byte - b'0')),
             b'.' if point.is_none() => point = Some(at),
+            b'e' | b'E' if at > 0 => return trimmed.parse().unwrap_or(f64::NAN),
             _ => return f64::NAN,
         }
     }
@@ -23,7 +25,7 @@ pub fn to_number(text: &str) -> f64 {
         // Both operands are exact, so that the quotient is rounded once (Clinger, PLDI 1990).
         count if count < POWERS_OF_TEN.len() => {
             let number = integer as f64 / POWERS_OF_TEN[point.map_or(0, |at| count - at)];
-            if digits.len() < trimmed.len() { -number } else { number }
+            if is_negative { -number } else { number }
         }
         _ => trimmed.parse().unwrap_or(f64::NAN),
     }
@@ -51,6 +53,10 @@ fn long_number(digits: &str) -> f64 {
             0 => {}
             1 if point.is_none() && part.contains(&b'.') => {
                 point = part.iter().position(|byte| *byte == b'.').map(|at| number * PART + at);
+            }
+            // Only now is the text read digit by digit. Rust's own words, such as `inf`, are not this long.
+            _ if part.iter().any(|byte| matches!(byte, b'e' | b'E')) && !digits.starts_with(['-', '+']) => {
+                return digits.parse().unwrap_or(f64::NAN);
             }
             _ => return f64::NAN,
         }
@@ -95,15 +101,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strings_become_numbers_only_in_the_grammar_of_the_recommendation() {
-        for (text, expected) in
-            [("12", 12.0), (" \t\n\r-12.5 ", -12.5), (".5", 0.5), ("5.", 5.0), ("-.5", -0.5), ("007", 7.0)]
-        {
+    fn strings_become_numbers_only_in_the_grammar_of_finite_doubles() {
+        for (text, expected) in [
+            ("12", 12.0),
+            (" \t\n\r-12.5 ", -12.5),
+            (".5", 0.5),
+            ("5.", 5.0),
+            ("-.5", -0.5),
+            ("007", 7.0),
+            ("+1", 1.0),
+            ("1E3", 1e3),
+            ("3.99e-09", 3.99e-9),
+            ("-.5e+1", -5.0),
+            ("1e999", f64::INFINITY),
+            ("0e999", 0.0),
+        ] {
             assert_eq!(to_number(text), expected, "{text:?}");
         }
         for text in [
-            "", " ", ".", "-", "-.", "+1", "1e3", "1E3", "1 2", "- 1", "--1", "0x1", "Infinity", "NaN", "1.2.3",
-            "\u{a0}1",
+            "", " ", ".", "-", "-.", "+", "+-1", "1e", "1e+", "e3", ".e3", "1e3.0", "INF", "inf", "1 2", "- 1", "--1",
+            "0x1", "Infinity", "NaN", "1.2.3", "\u{a0}1",
         ] {
             assert!(to_number(text).is_nan(), "{text:?}");
         }
@@ -128,6 +145,7 @@ mod tests {
             (format!("{zeros}12.5"), 12.5),
             (format!("-{zeros}.25{zeros}"), -0.25),
             (format!("1{zeros}"), f64::INFINITY),
+            (format!("+1{zeros}e-{LONG}"), 1.0),
             (format!("-1{zeros}.5"), f64::NEG_INFINITY),
             (format!(".{zeros}1"), 0.0),
             (format!("0.{close}"), 5.0 / 9.0),
@@ -138,7 +156,13 @@ mod tests {
             assert_eq!(to_number(&text), expected, "{}", &text[..20]);
         }
         assert!(to_number(&format!("-{zeros}")).is_sign_negative());
-        for text in [format!("{zeros}x"), format!("{zeros}1.1.1"), format!("{zeros}-1"), format!("--{zeros}")] {
+        for text in [
+            format!("{zeros}x"),
+            format!("{zeros}1.1.1"),
+            format!("{zeros}-1"),
+            format!("--{zeros}"),
+            format!("--{zeros}e1"),
+        ] {
             assert!(to_number(&text).is_nan());
         }
     }

@@ -65,7 +65,7 @@ impl Converter {
             Converter::Ordered if IsoTime::parse(text).is_some() => return None,
             Converter::Ordered => return Converter::XPath1.fault(text, document),
             Converter::XPath1 if !to_number(text).is_nan() => return None,
-            Converter::XPath1 => ("is not a number in XPath 1.0".to_owned(), Some(xpath1_advice(text)?)),
+            Converter::XPath1 => ("is not a number".to_owned(), Some(xpath1_advice(text)?)),
             Converter::Number if parse_double(text).is_some() => return None,
             Converter::Number => ("is not a number".to_owned(), Some(number_advice(text)?)),
             Converter::AllDigits if !is_rounded(shown) => return None,

@@ -1,16 +1,18 @@
 //! The lints of transformations and joins: those of their cells, and the few that concern a transformation as a whole.
 
+use super::constant::{Outcome, outcome};
 use super::join_conditions::{contradicted_key, misplaced_window};
-use super::misleading::{Subject, Usage, pitfalls};
+use super::misleading::{Pitfall, Subject, Usage, pitfalls};
 use super::never::Judge;
 use super::plain::is_plain;
 use super::switches::Switches;
-use crate::ir::cells::{self, Constant, ConstantRef, ExprId, NONE, QueryBuilder};
+use super::{Lint, Severity};
+use crate::ir::cells::{self, Constant, ConstantRef, ExprId, NONE, Query, QueryBuilder};
 use crate::ir::display::Printer;
-use crate::ir::symbols::Symbols;
+use crate::ir::symbols::{SymbolTable, Symbols};
 use crate::library::{AtomicType, ItemType, Returns};
 use crate::syntax::xpath::parser::ParsedQuery;
-use crate::syntax::xquery::ast::{Expr, Function, Module, Step, TypeOp};
+use crate::syntax::xquery::ast::{Clause, Expr, Function, Module, Step, TypeOp};
 use crate::syntax::xquery::error::{XQueryError, XQueryErrorKind};
 use crate::syntax::xquery::except::find_ineffective;
 use crate::syntax::xquery::lower::{Hosted, Lowering};
@@ -20,7 +22,7 @@ use crate::syntax::xscl::ast::{JoinQuery, Select};
 use crate::syntax::xscl::error::XsclError;
 use crate::syntax::xscl::parser::parse_observed;
 use smallvec::SmallVec;
-use std::cell::OnceCell;
+use std::cell::RefCell;
 
 /// Finds what the author of a transformation or a join should be told at registration. It reuses its memory.
 #[derive(Debug, Default)]
@@ -29,16 +31,13 @@ pub struct Linter {
     symbols: Symbols,
     /// The expressions that clauses and constructors consist of.
     roots: Vec<ExprId>,
+    /// Those of them without which there is no result.
+    required: Vec<ExprId>,
 }
 
 impl Linter {
-    /// The warning about a transformation that was parsed from the text `written` with these namespaces.
-    pub fn transformation(
-        &mut self,
-        module: &Module,
-        written: &str,
-        namespaces: &[(String, String)],
-    ) -> Option<String> {
+    /// The lint of a transformation that was parsed from the text `written` with these namespaces.
+    pub fn transformation(&mut self, module: &Module, written: &str, namespaces: &[(String, String)]) -> Option<Lint> {
         let document = module.second_document.as_ref().map(|uri| {
             format!(
                 "doc({uri:?}) is the published document, like the other paths of this query: no file is read; write its \
@@ -47,15 +46,19 @@ impl Linter {
         });
         let boolean = may_be_false(&module.body).then(|| {
             "the result is a boolean, so the subscription is also notified when it is false; register a condition as an \
-             xpath3 filter, or write: if (condition) then result else ()"
+             xpath3 filter, or write `if (condition) then result else ()`, or `string(condition)` to deliver both \
+             values"
                 .to_owned()
         });
         let prefixes: SmallVec<(&str, &str), 8> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        let all = document.into_iter().chain(boolean).chain(self.module(module, written, &prefixes));
-        all.reduce(|first, second| format!("{first}; {second}"))
+        let all = document.map(Lint::doubtful).into_iter().chain(boolean.map(Lint::wrong));
+        all.chain(self.module(module, written, &prefixes)).reduce(|first, second| Lint {
+            severity: first.severity.max(second.severity),
+            message: format!("{}; {}", first.message, second.message),
+        })
     }
 
-    /// Parses a join, and gives it with the warning about its `WHERE`, its blocks or its `SELECT`.
+    /// Parses a join, and gives it with the lint of its `WHERE`, its blocks or its `SELECT`.
     ///
     /// # Errors
     /// If the text is no join, or exceeds the limits.
@@ -63,42 +66,44 @@ impl Linter {
         &mut self,
         written: &str,
         context: &StaticContext<'_>,
-    ) -> Result<(JoinQuery, Option<String>), XsclError> {
-        let (found, prefixes) = (OnceCell::new(), context.namespaces);
+    ) -> Result<(JoinQuery, Option<Lint>), XsclError> {
+        let (found, prefixes) = (RefCell::new(None), context.namespaces);
         let join = parse_observed(written, context, &|parsed: ParsedQuery<'_>, symbols: &Symbols| {
-            if found.get().is_none()
-                && let Some(warning) = first_warning(parsed, &[parsed.root], symbols, Usage::Join, written, prefixes)
-            {
-                found.get_or_init(|| warning);
-            }
+            let lint = with_subject(parsed, symbols, Usage::Join, written, prefixes, |subject| {
+                lint_of_cells(subject, &[parsed.root], &[parsed.root])
+            });
+            found.replace_with(|earlier| Lint::worst(earlier.take().into_iter().chain(lint)));
         })?;
         if let Select::Construct { module, .. } = &join.select {
             refuse_ineffective_except(module, written, context)?;
         }
         let contradiction = join.operators.iter().find_map(contradicted_key);
-        let warning = contradiction.or(found.into_inner()).or_else(|| match &join.select {
+        let contradiction = contradiction.map(|message| Lint { severity: Severity::Useless, message });
+        let of_result = match &join.select {
             Select::Construct { module, .. } => self.module(module, written, prefixes),
             Select::Roots => None,
-        });
-        let warning = warning.or_else(|| misplaced_window(&join.operators));
-        Ok((join, warning))
+        };
+        let of_window = misplaced_window(&join.operators).map(Lint::doubtful);
+        let lint = Lint::worst([contradiction, found.into_inner(), of_result, of_window].into_iter().flatten());
+        // In a chain, an absence whose partner never comes leaves the other operators at work.
+        let most = if join.operators.len() > 1 { Severity::Wrong } else { Severity::Useless };
+        Ok((join, lint.map(|lint| Lint { severity: lint.severity.min(most), ..lint })))
     }
 
-    fn module(&mut self, module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Option<String> {
-        if module.has_unchecked_pattern {
-            return Some(UNCHECKED_PATTERN.to_owned());
-        }
+    fn module(&mut self, module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Option<Lint> {
+        let of_pattern = module.has_unchecked_pattern.then(|| Lint::doubtful(UNCHECKED_PATTERN.to_owned()));
         if is_plain(&module.body) {
             debug_assert_eq!(self.lowered(module, written, prefixes), None, "{written} is not plain");
-            return None;
+            return of_pattern;
         }
-        self.lowered(module, written, prefixes)
+        Lint::worst(of_pattern.into_iter().chain(self.lowered(module, written, prefixes)))
     }
 
-    /// The warning about the cells of a module.
-    fn lowered(&mut self, module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Option<String> {
+    /// The lint of the cells of a module.
+    fn lowered(&mut self, module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Option<Lint> {
         self.builder.clear();
         self.roots.clear();
+        self.required.clear();
         let body = module.body.unguarded();
         let mut lowering = Lowering::new(&mut self.builder, &mut self.symbols);
         let mut open: SmallVec<(&Expr, bool), 16> = SmallVec::from([(&*body, true)]);
@@ -110,6 +115,7 @@ impl Linter {
                 _ => {
                     let root = lowering.focused(is_at_node, expr);
                     self.roots.push(root);
+                    self.required.extend(is_required(&body, expr).then_some(root));
                     if let Some(switches) = &mut switches {
                         switches.add_cell(expr, root);
                     }
@@ -126,20 +132,42 @@ impl Linter {
         // The root, which comes last, only says in which language the cells are printed.
         let root = self.builder.expr(cells::Expr::Sequence(NONE));
         let parsed = ParsedQuery { root: self.builder.mark_xpath3(root), builder: &self.builder };
-        let cell_warning = || first_warning(parsed, &self.roots, &self.symbols, Usage::Result, written, prefixes);
-        let tree_warning = |describe: &dyn Fn(Printer<'_>) -> Option<String>| {
-            let constants: Vec<ConstantRef<'_>> = parsed.constants().iter().map(Constant::as_ref).collect();
-            let printer = Printer {
-                query: parsed.query(),
-                constants: &constants,
-                symbols: &self.symbols,
-                prefixes: Some(prefixes),
-            };
-            describe(printer).map(|warning| Subject { printer, usage: Usage::Result, written }.named(warning))
-        };
-        cell_warning()
-            .or_else(|| switches.and_then(|switches| tree_warning(&|printer| switches.warning(printer, written))))
+        with_subject(parsed, &self.symbols, Usage::Result, written, prefixes, |subject| {
+            let of_switch = || Some(Lint::doubtful(subject.named(switches?.warning(subject.printer, written)?)));
+            lint_of_cells(subject, &self.roots, &self.required).or_else(of_switch)
+        })
     }
+}
+
+/// Whether a transformation has no result unless an expression selects something, or holds.
+fn is_required(body: &Expr, expr: &Expr) -> bool {
+    match body {
+        Expr::Flwor(flwor) => flwor.clauses.iter().any(|clause| {
+            matches!(clause, Clause::For { sequence: own, .. } | Clause::Where(own) if std::ptr::eq(own, expr))
+        }),
+        Expr::Path(_) | Expr::Filter(..) => std::ptr::eq(body, expr),
+        _ => false,
+    }
+}
+
+/// Why a filter cannot mean what it says. `source` is the filter as it is written, and `written` is its text.
+pub fn lint_of_filter(
+    source: ParsedQuery<'_>,
+    symbols: &dyn SymbolTable,
+    written: &str,
+    prefixes: &[(&str, &str)],
+) -> Option<Lint> {
+    let mut cells = Vec::new();
+    let root = source.query().extract(&mut cells);
+    let constants: Vec<ConstantRef<'_>> = source.constants().iter().map(Constant::as_ref).collect();
+    let printer =
+        Printer { query: Query { cells: &cells, root }, constants: &constants, symbols, prefixes: Some(prefixes) };
+    if let Some(reason) = (Judge { accepts_false: true, ..Judge::new(printer) }).verdict() {
+        return Some(Lint { severity: Severity::Useless, message: format!("the query can never match: {reason}") });
+    }
+    let subject = Subject { printer, usage: Usage::Filter, written };
+    let lint = subject.worst(&all_pitfalls(printer)).filter(|lint| lint.severity > Severity::Doubtful)?;
+    Some(lint.of_whole(|| outcome(subject, root) != Outcome::Open))
 }
 
 /// Refuses a new query whose `except` leaves in the result the nodes that it names. A stored query loads, and reports
@@ -170,30 +198,43 @@ pub fn refuse_ineffective_except(
     Err(XQueryError::new(XQueryErrorKind::Type, message, written, offset))
 }
 
-/// The first warning about any cell, or else about one of some expressions that is of no use in any document.
-fn first_warning(
+fn with_subject<T>(
     parsed: ParsedQuery<'_>,
-    roots: &[ExprId],
     symbols: &Symbols,
     usage: Usage,
     written: &str,
     prefixes: &[(&str, &str)],
-) -> Option<String> {
+    judge: impl FnOnce(Subject<'_>) -> T,
+) -> T {
     let constants: SmallVec<ConstantRef<'_>, 16> = parsed.constants().iter().map(Constant::as_ref).collect();
-    let query = parsed.query();
-    let printer = Printer { query, constants: &constants, symbols, prefixes: Some(prefixes) };
-    let (subject, mut found) = (Subject { printer, usage, written }, None);
-    for id in 0..=query.root {
-        pitfalls(query, symbols, id, &mut |pitfall| found = found.take().or_else(|| subject.first_warning(&[pitfall])));
+    let printer = Printer { query: parsed.query(), constants: &constants, symbols, prefixes: Some(prefixes) };
+    judge(Subject { printer, usage, written })
+}
+
+fn all_pitfalls(printer: Printer<'_>) -> SmallVec<Pitfall, 8> {
+    let mut found = SmallVec::new();
+    for id in 0..=printer.query.root {
+        pitfalls(printer.query, printer.symbols, id, &mut |pitfall| found.push(pitfall));
     }
+    found
+}
+
+/// The lint of any cell, or of one of some expressions that is of no use in any document. Without the `required` ones
+/// among them, the query has no result.
+fn lint_of_cells(subject: Subject<'_>, roots: &[ExprId], required: &[ExprId]) -> Option<Lint> {
+    let printer = subject.printer;
+    let judge =
+        |accepts_false| Judge { orders_dates: subject.usage == Usage::Join, accepts_false, ..Judge::new(printer) };
+    let is_never = |root: &ExprId| judge(true).verdict_anywhere(*root).is_some();
     // A result may well be `false()`.
-    let mut asking = roots.iter().filter(|root| query.call(**root) != Some(Function::False));
-    found.or_else(|| {
-        asking.find_map(|root| {
-            let reason = Judge::new(printer).verdict_anywhere(*root)?;
-            Some(subject.named(format!("no document satisfies `{}`: {reason}", printer.text(*root))))
-        })
-    })
+    let asking = roots.iter().filter(|root| printer.query.call(**root) != Some(Function::False));
+    let hopeless = asking.filter_map(|root| {
+        let reason = judge(false).verdict_anywhere(*root)?;
+        let message = subject.named(format!("no document satisfies `{}`: {reason}", printer.text(*root)));
+        Some(if is_never(root) { Lint::wrong(message) } else { Lint::doubtful(message) })
+    });
+    let lint = Lint::worst(subject.worst(&all_pitfalls(printer)).into_iter().chain(hopeless))?;
+    Some(lint.of_whole(|| required.iter().any(|root| is_never(root) || outcome(subject, *root).is_never())))
 }
 
 /// Whether the result is a truth value that may be false, once or for each tuple.

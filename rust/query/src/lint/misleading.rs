@@ -10,11 +10,12 @@ mod sums;
 mod variables;
 
 pub(super) use comparisons::value_named;
+pub(super) use operands::is_true_literal;
 
 use super::mistyped::type_error;
 use super::never::Judge;
-use super::searches;
 use super::suggestions::no_number;
+use super::{Lint, searches};
 use crate::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, ListId, Query, Type};
 use crate::ir::display::Printer;
 use crate::ir::symbols::SymbolTable;
@@ -38,6 +39,8 @@ pub enum Pitfall {
     Keyword(ExprId, ExprId, ExprId),
     /// An order comparison whose first operand is another one.
     Chain(ExprId),
+    /// A comparison that is written like the binding of a join, `b->x`.
+    Binding(ExprId),
     /// An order comparison of XPath 1.0 with a string.
     OrderOfText(ExprId),
     /// An order comparison of XPath 3.1 between two node-sets.
@@ -64,6 +67,19 @@ pub enum Pitfall {
     LocalTime(ExprId, ExprId),
     /// An operation whose operands never fit.
     Mistyped(ExprId),
+}
+
+impl Pitfall {
+    /// Whether an expression to which it applies cannot mean what it says. The others guess.
+    fn is_certain(self) -> bool {
+        use Pitfall::*;
+        match self {
+            OtherCase(..) | Existence(..) | Untyped(..) | Keyword(..) | Chain(_) | Binding(_) | OrderOfText(_)
+            | LongNumber(..) | LiteralOperand(_) | CheckDigits(..) | Mistyped(_) => true,
+            OrderOfNodes(_) | RoundedSum(..) | Picture(..) | Phrase(..) | Search(_) | Always | Absolute(_)
+            | LocalTime(..) => false,
+        }
+    }
 }
 
 /// What an expression is used for.
@@ -100,6 +116,9 @@ pub fn pitfalls(query: Query<'_>, symbols: &dyn SymbolTable, id: u32, each: &mut
     match expr {
         Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
             let is_equality = matches!(op, CompareOp::Equal | CompareOp::NotEqual);
+            if op == CompareOp::Greater && comparisons::ends_with_hyphen(query, symbols, a) {
+                each(Pitfall::Binding(id));
+            }
             for (own, other) in [(a, b), (b, a)] {
                 if is_equality && changes_case(query, own) && is_string(other) {
                     each(Pitfall::OtherCase(own, other));
@@ -157,13 +176,31 @@ pub fn pitfall_of_filter(query: Query<'_>) -> Option<Pitfall> {
 }
 
 impl Subject<'_> {
-    /// What the first of these pitfalls that applies misleads the author about, and what to write.
-    pub fn first_warning(self, pitfalls: &[Pitfall]) -> Option<String> {
+    /// The lint of the first of these pitfalls that applies; those that are certain come first.
+    pub fn worst(self, pitfalls: &[Pitfall]) -> Option<Lint> {
         let has_own_verdict = matches!(self.usage, Usage::Filter | Usage::Field);
         let is_hopeless = LazyCell::new(|| has_own_verdict && Judge::new(self.printer).verdict().is_some());
-        let mut untold =
-            pitfalls.iter().filter(|pitfall| !(matches!(pitfall, Pitfall::OrderOfText(_)) && *is_hopeless));
-        untold.find_map(|pitfall| self.warning(*pitfall)).map(|warning| self.named(warning))
+        let untold = pitfalls.iter().filter(|pitfall| !(matches!(pitfall, Pitfall::OrderOfText(_)) && *is_hopeless));
+        let mut first_doubt = None;
+        for pitfall in untold {
+            if let Some(refusal) = self.refusal(*pitfall) {
+                return Some(Lint::wrong(self.named(refusal)));
+            }
+            first_doubt = first_doubt.or_else(|| self.doubt(*pitfall));
+        }
+        first_doubt.map(|doubt| Lint::doubtful(self.named(doubt)))
+    }
+
+    /// Why an expression cannot mean what it says, if a pitfall applies to it and is certain.
+    pub(super) fn refusal(self, pitfall: Pitfall) -> Option<String> {
+        match pitfall {
+            Pitfall::Search(call) => searches::refusal(self.printer, call),
+            _ => pitfall.is_certain().then(|| self.warning(pitfall))?,
+        }
+    }
+
+    fn doubt(self, pitfall: Pitfall) -> Option<String> {
+        if pitfall.is_certain() { None } else { self.warning(pitfall) }
     }
 
     /// A warning with the author's names of variables.
@@ -183,6 +220,11 @@ impl Subject<'_> {
             }
             Pitfall::Keyword(id, name, other) => comparisons::name_for_value(printer, id, name, other),
             Pitfall::Chain(id) => comparisons::chain(printer, id),
+            Pitfall::Binding(_) => (self.usage == Usage::Filter).then(|| {
+                "a filter reads `->` as the end of a name and a comparison: a query that binds variables needs the \
+                 language \"xscl\""
+                    .to_owned()
+            }),
             Pitfall::OrderOfText(id) => self.order_of_text(id),
             // Only in a join does the same spelling compare numbers in one operand, and strings in the next.
             Pitfall::OrderOfNodes(id) if self.usage == Usage::Join => comparisons::order_of_nodes(printer, id),

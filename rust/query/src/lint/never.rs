@@ -6,6 +6,7 @@ use super::suggestions::no_number;
 use crate::ir::cells::{Axis, CompareOp, ConstantRef, Expr, ExprId, Function, ListId, NONE, NodeTest, PathStart, Step};
 use crate::ir::display::Printer;
 use crate::ir::semantics::{Type, static_type};
+use crate::library::iso_time::IsoTime;
 use crate::library::xpath1_number::to_number;
 use sardonyx_document::NodeKind;
 use std::cell::Cell;
@@ -43,12 +44,16 @@ pub struct Judge<'q> {
     pub printer: Printer<'q>,
     /// Whether the verdicts so far depend on constants.
     pub looked: Cell<bool>,
+    /// Whether the expression may be the `WHERE` of a join, which orders ISO dates outside of its predicates.
+    pub(super) orders_dates: bool,
+    /// Whether `false()` is taken as meant: it switches a condition off on purpose.
+    pub(super) accepts_false: bool,
 }
 
 impl<'q> Judge<'q> {
     /// A judge of an expression.
     pub fn new(printer: Printer<'q>) -> Judge<'q> {
-        Judge { printer, looked: Cell::new(false) }
+        Judge { printer, looked: Cell::new(false), orders_dates: false, accepts_false: false }
     }
 
     /// Why the whole expression is false of every document, if that is known.
@@ -68,14 +73,16 @@ impl<'q> Judge<'q> {
             Expr::Or(a, b) => self.never(a, contexts).filter(|_| self.never(b, contexts).is_some()),
             Expr::And(a, b) => self.never(a, contexts).or_else(|| self.never(b, contexts)),
             Expr::Compare(op, a, b) => {
-                let of_text = self.order_of_text(op, a, b).map(|(op, other, text)| {
-                    no_number(self.printer, (op, other, ConstantRef::String(text)), text, &[])
-                });
+                let is_date = |text| self.orders_dates && contexts == Kinds::MAX && IsoTime::parse(text).is_some();
+                let of_text =
+                    self.order_of_text(op, a, b).filter(|(.., text)| !is_date(text)).map(|(op, other, text)| {
+                        no_number(self.printer, (op, other, ConstantRef::String(text)), text, &[])
+                    });
                 of_text.or_else(|| self.not_a_number(op, a, b)).or_else(|| self.nothing(a, b, contexts))
             }
             Expr::General(_, a, b) | Expr::Value(_, a, b) => self.nothing(a, b, contexts),
             Expr::Call(Function::Boolean, arguments) => self.never(query.list(arguments).next()?, contexts),
-            Expr::Call(Function::False, _) => Some("`false()` never holds".to_owned()),
+            Expr::Call(Function::False, _) if !self.accepts_false => Some("`false()` never holds".to_owned()),
             Expr::Filter(..) | Expr::Each(..) | Expr::Map(..) => self.nodes(expr, contexts).err(),
             _ if static_type(query, expr) == Type::NodeSet => self.nodes(expr, contexts).err(),
             _ => None,

@@ -342,3 +342,8 @@ impl<'r> Respelling<'r> {
         self.push(LIST, &if word == self.text.trim() { any } else { format!("({any})") });
     }
 }
+
+/// Why a call of `sx:search` cannot mean what it says, and what to write.
+pub(super) fn refusal(_printer: Printer<'_>, _call: ExprId) -> Option<String> {
+    None
+}

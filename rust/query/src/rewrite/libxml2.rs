@@ -5,7 +5,7 @@ mod numbers;
 use self::numbers::Written;
 use crate::ir::alternatives::uris;
 use crate::ir::cells::{
-    Axis, Constant, Expr, ExprId, Function, ListId, NONE, NodeTest, PathStart, Query, Step, StepId, Type,
+    Axis, CompareOp, Constant, Expr, ExprId, Function, ListId, NONE, NodeTest, PathStart, Query, Step, StepId, Type,
 };
 use crate::ir::display::{UNARY, axis_name, constant_text, precedence};
 use crate::ir::symbols::{NameTest, SymbolTable, Symbols, parts};
@@ -75,13 +75,16 @@ impl Writer<'_> {
             Expr::And(a, b) => self.chain(a, " and ", b, own, Type::Boolean)?,
             Expr::Union(a, b) => self.chain(a, " | ", b, own, Type::NodeSet)?,
             Expr::Compare(op, a, b) => {
-                numbers::comparison(op, &self.expression(a, own)?, &self.expression(b, own + 1)?)?
+                let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
+                let converts = is_order && self.query.facts(a).kind() == Type::NodeSet;
+                let number = self.string(b).filter(|_| converts).and_then(numbers::converted);
+                numbers::comparison(op, &self.expression(a, own)?, &number.or_else(|| self.expression(b, own + 1))?)?
             }
             Expr::Arithmetic(op, a, b) => {
-                numbers::arithmetic(op, &self.expression(a, own)?, &self.expression(b, own + 1)?)
+                numbers::arithmetic(op, &self.expression(a, own)?, &self.expression(b, own + 1)?)?
             }
-            Expr::Negate(a) => numbers::negation(self.expression(a, UNARY)?),
-            Expr::StringConstant(slot) | Expr::NumberConstant(slot) => self.constant(&self.constants[slot as usize]),
+            Expr::Negate(a) => numbers::negation(self.expression(a, UNARY)?)?,
+            Expr::StringConstant(slot) | Expr::NumberConstant(slot) => self.constant(&self.constants[slot as usize])?,
             Expr::Call(function, list) if is_of_xpath1(function) => {
                 let arguments =
                     self.query.list(list).map(|argument| self.expression(argument, 0)).collect::<Option<_>>()?;
@@ -104,15 +107,20 @@ impl Writer<'_> {
         Some(Written::of(format!("{}{sign}{}", a.text, b.text), kind, [&a, &b]))
     }
 
-    fn constant(&self, constant: &Constant) -> Written {
+    fn string(&self, id: ExprId) -> Option<&str> {
+        let Expr::StringConstant(slot) = self.query.expr(id) else { return None };
+        if let Constant::String(text) = &self.constants[slot as usize] { Some(text) } else { None }
+    }
+
+    fn constant(&self, constant: &Constant) -> Option<Written> {
         let Constant::Number(value) = *constant else {
-            return Written::of(constant_text(constant.as_ref()), Type::String, []);
+            return Some(Written::of(constant_text(constant.as_ref()), Type::String, []));
         };
         let number = match self.spellings.get(&value.abs().to_bits()) {
             Some(spelling) => numbers::literal(spelling),
             None => numbers::literal(&constant_text(Constant::Number(value.abs()).as_ref())),
         };
-        if value.is_sign_negative() { numbers::negation(number) } else { number }
+        if value.is_sign_negative() { numbers::negation(number) } else { Some(number) }
     }
 
     /// What predicates or steps are applied to.

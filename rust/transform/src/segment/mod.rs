@@ -35,7 +35,6 @@ use hashbrown::{HashMap, HashTable};
 
 use sardonyx_index::RARE_FORMS;
 use sardonyx_index::population::{self, CapacityError, Member, SnapshotSegment, UnselectiveGroups};
-use sardonyx_query::lint::Linter;
 use sardonyx_query::lint::relative::first_names_in_tree;
 use sardonyx_query::syntax::xquery::ast::{CompareOp, Module};
 use sardonyx_query::syntax::xquery::patterns::UNCHECKED_PATTERN;
@@ -139,19 +138,9 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Lints and compiles new subscriptions. A later registration replaces an earlier one with the same id.
+    /// Compiles subscriptions without linting them, and keeps only the warning that parsing gives for free. A later
+    /// registration replaces an earlier one with the same id.
     pub fn new(options: CompileOptions, registrations: impl IntoIterator<Item = Registration>) -> Segment {
-        let mut linter = Linter::default();
-        let linted = registrations.into_iter().map(|registration| {
-            let warning = linter.transformation(&registration.module, &registration.query, &registration.namespaces);
-            (registration, warning.map(Box::from))
-        });
-        Segment::with_warnings(options, linted)
-    }
-
-    /// Compiles subscriptions that were registered before. Their authors have already been warned, so this skips the
-    /// linter, and keeps only the warning that parsing gives for free.
-    pub fn restored(options: CompileOptions, registrations: impl IntoIterator<Item = Registration>) -> Segment {
         let warned = registrations.into_iter().map(|registration| {
             let warning = registration.module.has_unchecked_pattern.then(|| UNCHECKED_PATTERN.into());
             (registration, warning)
@@ -159,7 +148,8 @@ impl Segment {
         Segment::with_warnings(options, warned)
     }
 
-    fn with_warnings(
+    /// As [`Self::new`], for subscriptions that come with their warnings.
+    pub fn with_warnings(
         options: CompileOptions,
         registrations: impl Iterator<Item = (Registration, Option<Box<str>>)>,
     ) -> Segment {
@@ -211,7 +201,7 @@ impl Segment {
     pub(crate) fn without_schema(&self) -> &Arc<Segment> {
         self.without_schema.get_or_init(|| {
             let options = CompileOptions { schema: None, ..self.options.clone() };
-            Arc::new(Segment::restored(options, self.subscriptions.iter().map(Subscription::registration)))
+            Arc::new(Segment::new(options, self.subscriptions.iter().map(Subscription::registration)))
         })
     }
 
@@ -231,7 +221,7 @@ impl Segment {
         &self.subscriptions[id as usize]
     }
 
-    /// The [warning](Linter::transformation) about a subscription's query.
+    /// The warning about a subscription's query.
     pub fn warning_of(&self, id: SubscriptionNumber) -> Option<&str> {
         self.warnings.get(&id).map(|warning| &**warning)
     }

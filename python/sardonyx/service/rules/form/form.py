@@ -18,7 +18,7 @@ from sardonyx.service.rules.form.inputs import (
     bank_streams,
 )
 from sardonyx.service.rules.form.samples import Sample, Samples
-from sardonyx.service.rules.form.values import notations_of, read_day, read_number
+from sardonyx.service.rules.form.values import notations_in_document, notations_of, read_day, read_number
 from sardonyx.service.rules.payments import DIRECTIONS
 from sardonyx.service.rules.prefixes import Prefixes
 from sardonyx.service.rules.queries import MOST_CONDITIONS
@@ -181,7 +181,9 @@ class RuleForm:
             return
         path = named_path(sample.vocabulary, side.root, clicked.path, self._prefixes.bound)
         value = re.sub(r"[ \t\r\n]+", " ", clicked.node.value).strip()
-        needs_summand = self.fields.aggregate != "count" and not self.fields.summand and bool(notations_of(value))
+        needs_summand = (
+            self.fields.aggregate != "count" and not self.fields.summand and bool(notations_in_document(value))
+        )
         is_open = {"summand": needs_summand, "key": not side.key, "path": True}
         use = next(use for use in self.uses() if is_open[use])
         shown = value if len(value) <= _VALUE_CHARACTERS else ""
@@ -317,7 +319,7 @@ class RuleForm:
         if summand and summand == rule.documents.key:
             raise InvalidFieldError("a total cannot be kept separately for the field that it adds up")
         example = values[summand].example if summand in values else ""
-        if example and next(iter(NOTATIONS)) not in notations_of(example.removeprefix("+")):
+        if example and next(iter(NOTATIONS)) not in notations_in_document(example):
             label = rule.documents.label(summand)
             raise InvalidFieldError(
                 f"a total reads only numbers that are written like 1234.50, but {label} is “{example[:40]}”"
@@ -414,9 +416,9 @@ class RuleForm:
         """The notation that was chosen, or else the first one that can read the examples of all compared fields."""
         plain, possible = next(iter(NOTATIONS)), [self.fields.notation] if self.fields.notation else list(NOTATIONS)
         for name, example in self._numbers.items():
-            fitting = [each for each in possible if each in notations_of(example)] if example else possible
+            fitting = [each for each in possible if each in notations_in_document(example)] if example else possible
             if not fitting:
-                how = f" that is written like {possible[0]}" if notations_of(example) else ""
+                how = f" that is written like {possible[0]}" if notations_in_document(example) else ""
                 raise InvalidFieldError(f"{name} is “{example[:40]}” in this document, which is no number{how}")
             possible = fitting
         if plain not in possible and len(possible) > 1 and any("," in each for each in self._numbers.values()):

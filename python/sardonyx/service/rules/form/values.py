@@ -8,7 +8,7 @@ from datetime import date
 
 from sardonyx.errors import InvalidFieldError
 
-__all__ = ["notations_of", "read_day", "read_number"]
+__all__ = ["notations_in_document", "notations_of", "read_day", "read_number"]
 
 _WRITTEN = {
     "1234.50": re.compile(r"-?(?:[0-9]+\.?[0-9]*|\.[0-9]+)"),
@@ -16,6 +16,8 @@ _WRITTEN = {
     "1.234,50": re.compile(r"-?(?:[1-9][0-9]{0,2}(?:[. ][0-9]{3})+|[0-9]+)(?:,[0-9]+)?"),
 }
 """By the keys of `rules.NOTATIONS`, in the order in which they are tried."""
+_OF_DOCUMENTS = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]+)?")
+"""A document may write the first notation with a plus sign or an exponent."""
 _DIGITS = 30
 
 
@@ -26,6 +28,15 @@ def notations_of(text: str) -> list[str]:
     (['1.234,50'], ['1,234.50', '1.234,50'], [])
     """
     return [name for name, pattern in _WRITTEN.items() if pattern.fullmatch(text)]
+
+
+def notations_in_document(text: str) -> list[str]:
+    """As `notations_of`, for the value of a document.
+
+    >>> notations_in_document("3.99e-09"), notations_in_document("+5")
+    (['1234.50'], ['1234.50'])
+    """
+    return notations_of(text) or (list(_WRITTEN)[:1] if _OF_DOCUMENTS.fullmatch(text) else [])
 
 
 def read_number(typed: str, what: str) -> tuple[str, str | None]:

@@ -135,7 +135,7 @@ impl Subscriptions {
             }
         }
         if !plans.is_empty() {
-            self.transformations = Transformations::of(Plans::restored(self.compiling.clone(), plans));
+            self.transformations = Transformations::of(Plans::new(self.compiling.clone(), plans));
         }
         joins.finish_edits();
         self.joins = sardonyx_join::Joins::new(joins.with_limits(self.compiling.limits));

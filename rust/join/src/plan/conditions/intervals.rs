@@ -72,11 +72,14 @@ impl Interval {
             let Some(time) = IsoTime::parse(text) else { return cast };
             return Interval { notations: 1 << time.notation as u8, ..cast.union(Interval::of(time.instant as f64)) };
         };
+        let numbers = Interval::of(to_number(text)).union(Interval::of(number));
         Interval {
+            // A cast to a decimal fails for an exponent.
+            has_nan: numbers.has_nan || text.contains(['e', 'E']),
             has_non_integer: text.trim().parse::<i64>().is_err(),
             notations: if IsoTime::parse(text).is_some() { NUMERIC_DATES } else { 0 },
             types: bit(AtomicType::Double),
-            ..Interval::of(to_number(text)).union(Interval::of(number))
+            ..numbers
         }
     }
 

@@ -64,6 +64,15 @@ pub(super) fn pitfalls(
     }
 }
 
+/// Whether a path ends with a name such as `b-`, which is what a filter makes of the start of `b->x`.
+pub(super) fn ends_with_hyphen(query: Query<'_>, symbols: &dyn SymbolTable, id: ExprId) -> bool {
+    let Expr::Path(_, first) = query.expr(id) else { return false };
+    matches!(
+        query.steps(first).last(),
+        Some(Step { test: NodeTest::Name(symbol), predicates: NONE, .. }) if parts(symbols.resolve(symbol)).1.ends_with('-')
+    )
+}
+
 /// The value of JSON that a path of one name is spelled like, also as Python and SQL write it.
 pub(super) fn keyword(query: Query<'_>, symbols: &dyn SymbolTable, id: ExprId) -> Option<&'static str> {
     let first = match query.expr(id) {

@@ -8,7 +8,7 @@ use crate::ir::display::{Printer, compare_sign};
 pub(super) fn warning(printer: Printer<'_>, part: ExprId) -> Option<String> {
     let query = printer.query;
     let (Expr::Or(a, b) | Expr::And(a, b)) = query.expr(part) else { return None };
-    let literal = [a, b].into_iter().find(|id| is_true(printer, *id))?;
+    let literal = [a, b].into_iter().find(|id| is_true_literal(printer, *id))?;
     // Parents come after their children.
     let top = |part: ExprId, is_or: bool| {
         let is_parent = |id, chain| operands_of(query, id, is_or).is_some_and(|pair| pair.contains(&chain));
@@ -86,7 +86,7 @@ fn members(query: Query<'_>, chain: ExprId, is_or: bool) -> Vec<ExprId> {
 }
 
 /// Whether an expression is a literal that is true. Those that are false switch a condition off on purpose.
-fn is_true(printer: Printer<'_>, id: ExprId) -> bool {
+pub(in crate::lint) fn is_true_literal(printer: Printer<'_>, id: ExprId) -> bool {
     let Some(slot) = printer.query.cells[id as usize].slot() else { return false };
     match printer.constants[slot as usize] {
         ConstantRef::String(text) => !text.is_empty() && (text != "0" || printer.string(id).is_some()),

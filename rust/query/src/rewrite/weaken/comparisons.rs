@@ -112,7 +112,7 @@ impl Weakener<'_> {
         Some(Truth::When(self.out.expr(Expr::Compare(op, untyped, bound))))
     }
 
-    /// That XPath 1.0 may misread one of some nodes of the result as a number: `1e3`, `+5` and `INF` are NaN to it.
+    /// That XPath 1.0 may misread one of some nodes of the result as a number: `INF` is NaN to it.
     pub(super) fn unread(&mut self, nodes: ExprId, is_decimal: bool) -> Truth {
         self.having(nodes, false, |this| {
             let number = this.out.call(Function::Number, &[]);

@@ -58,15 +58,29 @@ impl Weakener<'_> {
     /// The same for comparing the items of `a` with `b`.
     fn failing_against(&mut self, a: ExprId, b: ExprId) -> Truth {
         match self.resolved(a) {
-            Expr::Cast(AtomicType::Decimal | AtomicType::Double, true, inner)
+            Expr::Cast(to @ (AtomicType::Decimal | AtomicType::Double), true, inner)
                 if self.query.facts(inner).kind() == Type::NodeSet && self.number_constant(b).is_some() =>
             {
-                let unread = self.nodes(inner, Bound::Superset).map_or(Truth::Always, |nodes| self.unread(nodes, true));
+                let unread = self.nodes(inner, Bound::Superset).map_or(Truth::Always, |nodes| {
+                    let unread = self.unread(nodes, true);
+                    let exponent = if to == AtomicType::Decimal { self.with_exponent(nodes) } else { Truth::Never };
+                    self.or(unread, exponent)
+                });
                 let several = self.failing_as_text(inner);
                 self.or(several, unread)
             }
             _ => self.failing_or_not_empty(a),
         }
+    }
+
+    /// That one of some nodes of the result may have an exponent, which makes it a number but no decimal.
+    fn with_exponent(&mut self, nodes: ExprId) -> Truth {
+        self.having(nodes, false, |this| {
+            this.any(["e", "E"], |this, letter| {
+                let (text, letter) = (this.out.context_node(), this.out.string(letter));
+                Truth::When(this.out.call(Function::Contains, &[text, letter]))
+            })
+        })
     }
 
     /// A condition that is true wherever an expression fails or has an item.

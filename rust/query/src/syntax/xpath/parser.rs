@@ -135,7 +135,8 @@ impl Parser {
     ) -> Result<ExprId, XPathError> {
         let mut lexer = Lexer::new(text);
         let (token, at) = lexer.next()?;
-        let mut run = Parsing { parser: self, text, context, symbols, lexer, token, at, depth: 0, divisors: 0 };
+        let mut run =
+            Parsing { parser: self, text, context, symbols, lexer, token, at, depth: 0, free_levels: 0, divisors: 0 };
         if run.token == Token::End {
             return Err(run.error(XPathErrorKind::Syntax, "the expression is empty"));
         }
@@ -183,6 +184,8 @@ struct Parsing<'r> {
     token: Token<'r>,
     at: usize,
     depth: usize,
+    /// The levels of the longest chain of `and`, `or` or `|` beyond its first. They do not count towards the limit.
+    free_levels: usize,
     /// Within how many divisors it is. Only there does the sign of zero matter.
     divisors: usize,
 }
@@ -272,7 +275,7 @@ impl<'r> Parsing<'r> {
 
     fn check_height(&self, height: usize) -> Result<usize, XPathError> {
         let limit = self.context.limits.depth;
-        if height > limit {
+        if height.saturating_sub(self.free_levels) > limit {
             let message = format!("the expression is nested more than {limit} deep, the limit (query_depth)");
             return Err(self.error(XPathErrorKind::Limit, message));
         }
@@ -373,6 +376,7 @@ impl<'r> Parsing<'r> {
         }
         let count = self.parser.operands.len() - base;
         let levels = count.next_power_of_two().trailing_zeros() as usize;
+        self.free_levels = self.free_levels.max(levels.saturating_sub(1));
         // A chain inside the chain counted its own levels already, so this is an upper bound.
         let height = self.check_height(height + levels)?;
         let id = self.balance(base, self.parser.operands.len(), token);

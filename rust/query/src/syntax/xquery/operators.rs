@@ -1,7 +1,7 @@
 //! Operators, from `or` to `!` (XPath 3.1 §3.4 to §3.8, §3.15).
 
 use super::ast::{ArithmeticOp, CompareOp, Comparison, Double, Expr, Function, Literal, SetOp};
-use super::parser::{Dialect, Parsed, Parser};
+use super::parser::{Parsed, Parser};
 
 /// Operators of two operands.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,8 +67,8 @@ impl Parser<'_> {
                 return Ok(left);
             };
             let is_associative = matches!(operator, Operator::Or | Operator::And | Operator::Combine(SetOp::Union));
-            if operator == Operator::Concatenate || (is_associative && self.dialect == Dialect::XPath3) {
-                left = self.chain(left, operator)?;
+            if operator == Operator::Concatenate || is_associative {
+                left = self.chain(left, start, operator)?;
                 continue;
             }
             self.deepen(1)?;
@@ -98,12 +98,23 @@ impl Parser<'_> {
         }
     }
 
-    /// The rest of `first op b op c`, whose depth is not its length.
-    fn chain(&mut self, first: Expr, operator: Operator) -> Parsed<Expr> {
+    /// The rest of `first op b op c`, whose depth is not its length. `first` begins at byte `start`.
+    fn chain(&mut self, first: Expr, start: usize, operator: Operator) -> Parsed<Expr> {
+        let is_union = operator == Operator::Combine(SetOp::Union);
+        if is_union {
+            self.refuse_constructed(&first, start)?;
+        }
+        self.deepen(1)?;
         let mut operands = vec![first];
         loop {
             self.node()?;
-            operands.push(self.nested(|parser| parser.binary(operator.precedence() + 1))?);
+            self.skip();
+            let start = self.at;
+            let operand = self.nested(|parser| parser.binary(operator.precedence() + 1))?;
+            if is_union {
+                self.refuse_constructed(&operand, start)?;
+            }
+            operands.push(operand);
             let before = self.at;
             if self.operator() != Some(operator) {
                 self.at = before;
@@ -111,10 +122,11 @@ impl Parser<'_> {
             }
         }
         if operator == Operator::Concatenate {
-            self.deepen(1)?;
             return Ok(Expr::Call(Function::Concat, operands));
         }
-        self.deepen(operands.len().next_power_of_two().trailing_zeros() as usize)?;
+        let further_levels = operands.len().next_power_of_two().trailing_zeros() as usize - 1;
+        self.free_levels = self.free_levels.max(further_levels);
+        self.deepen(further_levels)?;
         Ok(balanced(operands, operator))
     }
 

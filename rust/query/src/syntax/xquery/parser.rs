@@ -89,6 +89,8 @@ pub(super) struct Parser<'t> {
     pub(super) depth: usize,
     /// The deepest level of the tree that the expression being read has so far, counted like `depth`.
     pub(super) reach: usize,
+    /// The levels of the longest chain of `and`, `or` or `|` beyond its first. They do not count towards the limit.
+    pub(super) free_levels: usize,
     nodes: usize,
     /// Namespaces in scope, inner ones last.
     pub(super) namespaces: Vec<(Cow<'t, str>, Cow<'t, str>)>,
@@ -140,6 +142,7 @@ impl<'t> Parser<'t> {
             limits: context.limits,
             depth: 0,
             reach: 0,
+            free_levels: 0,
             nodes: 0,
             namespaces: given.map(|(prefix, uri)| (Cow::Borrowed(*prefix), Cow::Borrowed(*uri))).collect(),
             variables: Vec::new(),
@@ -270,7 +273,7 @@ impl<'t> Parser<'t> {
     /// What was read goes `levels` down, below what is put around it: operators and the like nest without brackets.
     pub(super) fn deepen(&mut self, levels: usize) -> Parsed<()> {
         self.reach += levels;
-        self.check_depth(self.reach)
+        self.check_depth(self.reach.saturating_sub(self.free_levels))
     }
 
     /// In `xpath3`, what was read nests `levels` deeper as cells than as text.

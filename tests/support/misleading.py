@@ -1,0 +1,37 @@
+"""A pytest plugin that sets `limits.allow_misleading_queries` for the tests of generated queries.
+
+Generators, corpora and the suites of the standards write whatever a language allows, and oracles answer it all. Other
+tests ask for the setting with the marker `allows_misleading`. The rest, and the manual's examples, run without it.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from sardonyx.settings import Limits
+
+_FOLDERS = tuple(
+    f"tests/{name}/"
+    for name in ("conformance", "corpus", "hostile", "property", "routing", "simulation", "spark/joins")
+)
+_for_core = Limits.for_core
+
+
+@cache
+def _imports_generators(file: Path) -> bool:
+    return re.search(r"(?m)^from tests\.support\.generators\b", file.read_text(encoding="utf-8")) is not None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    """Cover the fixtures of a test too, the processes that it starts, and the settings that it makes itself."""
+    is_generated = item.nodeid.startswith(_FOLDERS) or _imports_generators(item.path)
+    if not is_generated and item.get_closest_marker("allows_misleading") is None:
+        return (yield)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SARDONYX_LIMITS__ALLOW_MISLEADING_QUERIES", "true")
+        patch.setattr(Limits, "for_core", lambda limits: _for_core(limits) | {"allow_misleading_queries": True})
+        return (yield)
