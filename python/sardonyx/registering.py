@@ -38,7 +38,7 @@ _NEVER_MATCHING_TOLD = 100
 
 
 def register_one(
-    index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool, refuses: Refuses
+    index: _core.Index, subscription: Subscription, has_joined: bool, keep_state: bool = True, refuses: Refuses = None
 ) -> list[str]:
     """Register a subscription, and return the warnings about it; raises `SubscriptionError`.
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
 import yaml
 
 from sardonyx import Broker, Subscription
@@ -14,7 +15,7 @@ from tests.support import manual
 ROOT = manual.DOCS.parent
 LANGUAGES = ("xpath", "xpath3", "xscl", "xquery")
 MISTAKES = {
-    "//entry[@date > '2017-01-01']",
+    "//a[0]",
     "//item[//price > 5]",
     "/r/x = false()",
     "/a/@k = true()",
@@ -51,7 +52,9 @@ def texts(kind: str, content: str) -> Iterator[str]:
         yield from (quoted[1:-1] for quoted in re.findall(r"""'[^'\n]+'|"[^"\n]+\"""", content))
 
 
+@pytest.mark.allows_misleading
 def test_no_correct_query_gets_a_warning() -> None:
+    """With the setting, every refusal is a warning too, and does not look like a query of another language."""
     folders = (manual.DOCS, ROOT / "examples", ROOT / "python" / "sardonyx" / "profiles")
     files: list[Path] = [ROOT / "README.md", *(file for folder in folders for file in folder.rglob("*"))]
     found = (

@@ -74,7 +74,7 @@ def test_an_example_runs_whatever_its_introduction_ends_in(name, tmp_path, monke
     [
         ("```python\nfrom sardonyx import Broker\nBroker().publish('<a>')\n```\n", "documents that could not be read"),
         (
-            "```python\nfrom sardonyx import Broker\nBroker().register('q', '/a[0]')\n```\n",
+            "```python\nfrom sardonyx import Broker\nBroker().register('q', '/a[false()]')\n```\n",
             "subscription 'q' can never match",
         ),
         (

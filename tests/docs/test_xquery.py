@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from sardonyx import Broker, _core
+from sardonyx import Broker, BrokerSettings, _core
 from sardonyx.errors import DynamicError, SubscriptionError
 from tests.releases import manual as released
 from tests.support import manual
@@ -47,13 +47,17 @@ def examples() -> Iterator[tuple[str, str, str]]:
             yield document, ", ".join(f"({query})" for query in queries) if queries[1:] else queries[0], gives
 
 
+CONDITIONS = {"//b = 7", "//e = 7", "//b[2] < //b[1]", "/a/@k = true()", "//b[1] eq 1", "not(//e)", '//b != "1"'}
+"""The examples for which the page asks for the setting."""
+
+
 def test_tables_of_xquery_are_found() -> None:
     assert len(list(examples())) > 35
 
 
 @pytest.mark.parametrize(("document", "query", "said"), list(examples()))
 def test_what_queries_give(document: str, query: str, said: str) -> None:
-    broker = Broker()
+    broker = Broker(BrokerSettings(limits={"allow_misleading_queries": query in CONDITIONS}))
     broker.register("q", query, language="xquery", notify_empty=True)
     error = re.fullmatch(r"error `(\w+)`", said)
     if error is None:

@@ -25,6 +25,7 @@ EXAMPLES: dict[str, Callable[[Path], object]] = {
     "variable": lambda _: Broker().register("s", "/a[. = $x]"),
     "not_xpath_1": lambda _: Broker().register("s", "for $x in /a return $x"),
     "unbound_prefix": lambda _: Broker().register("s", "/p:a"),
+    "misleading_query": lambda _: Broker().register("s", "/a[10 < n < 20]"),
     "query_limit": lambda _: Broker(BrokerSettings(limits=Limits(query_bytes=10))).register("s", "/a/b/c/d/e/f/g"),
     "unsupported": lambda _: Broker().register("s", "select 1", language="sql"),
     "cycle": lambda _: Broker().register("s", "S//a->x PUBLISH S", language="xscl"),

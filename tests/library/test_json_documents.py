@@ -65,7 +65,7 @@ def test_the_mapping(text: str, inside: str) -> None:
 
 
 @every_matcher
-def test_an_exponent_is_a_number_in_json_and_as_before_in_xml(matcher: MatcherName) -> None:
+def test_an_exponent_is_a_number_in_json_as_in_xml(matcher: MatcherName) -> None:
     broker = Broker(SETTINGS, matcher)
     broker.register("equal", "/json[f = 0.00000001]")
     broker.register("less", "/json[f < 0.001]")
@@ -74,7 +74,7 @@ def test_an_exponent_is_a_number_in_json_and_as_before_in_xml(matcher: MatcherNa
     assert broker.match('{"f": 1e-8, "id": 12345678901234567890123}') == ["equal", "id", "less", "modern"]
     assert broker.match('{"f": 1e8, "id": 12345678901234567890124}') == []
     broker.unregister("modern")
-    assert broker.match("<json><f>1e-8</f></json>") == []
+    assert broker.match("<json><f>1e-8</f></json>") == ["equal", "less"]
 
 
 @pytest.mark.parametrize(

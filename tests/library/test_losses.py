@@ -166,7 +166,8 @@ REGISTERING = {
     ("query", "words", "place"),
     [
         ("//area[name = 'Miller's Bay']", "subscriptions that were refused: 2", "RegisterReport.refused"),
-        ("//entry[@date > '2026-01-01']", "can never match: 2", "RegisterReport.warnings"),
+        ("//entry[@date > '2026-01-01']", "subscriptions that were refused: 2", "RegisterReport.refused"),
+        ("//entry[false()]", "can never match: 2", "RegisterReport.warnings"),
         ("//item[//price > 5]", "may mislead", "RegisterReport.warnings"),
     ],
 )
@@ -210,7 +211,7 @@ def test_a_call_that_raises_or_warns_does_not_log_as_well(said):
     ]:
         with pytest.raises(error):
             call()
-    broker.register("never", "//entry[@date > '2026-01-01']")
+    broker.register("never", "//entry[false()]")
     assert len(said()) == len(before) + 1
 
 

@@ -43,7 +43,10 @@ def notified(limits: dict[str, Any]) -> set[str]:
 
 
 def test_every_limit_has_a_case() -> None:
-    assert LOW_LIMITS.keys() | UNPACKING | {"json_documents", "repair"} == Limits.model_fields.keys()
+    assert (
+        LOW_LIMITS.keys() | UNPACKING | {"allow_misleading_queries", "json_documents", "repair"}
+        == Limits.model_fields.keys()
+    )
 
 
 @pytest.mark.parametrize("name", LOW_LIMITS)

@@ -142,7 +142,6 @@ def test_saving_under_such_a_name_still_works_with_a_warning(tmp_path, caplog, m
     [
         (("/order[@total > 100]", "big-orders"), "look swapped"),
         (("order[@total > 100]", "big"), "look swapped"),
-        (("a", "/order->o[sku->a]"), 'needs language="xscl"'),
         (("/alerts/big", "/order"), None),
         (("a", "/order/customer/text()"), None),
         (("a", "/order/customer/text()", "xquery"), None),

@@ -118,6 +118,7 @@ def test_explain_shows_the_error_that_made_a_condition_unknown(condition):
     assert 'FORG0001: "x" is no xs:decimal' in str(explanation)
 
 
+@pytest.mark.allows_misleading
 @pytest.mark.parametrize(
     ("condition", "advice"),
     [

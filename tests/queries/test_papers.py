@@ -234,6 +234,7 @@ def test_joins():
     assert found["all"] == found["bare"] == told({"1": "S/*"}, payloads, "xscl", "S")["1"]
 
 
+@pytest.mark.allows_misleading
 def test_primes_stand_wherever_variables_do():
     queries = {
         "pair": "SELECT <r>{$v'/text(), $v''/text()}</r> FROM /a[k->k][v->v'] "

@@ -55,7 +55,7 @@ def test_documents_are_matched_where_they_are_inserted(postgresql_store: Store) 
     )
     assert notified(store) == {
         "o1": ["big", "orders"],
-        "o2": ["or"],
+        "o2": ["big", "or"],
         "b1": ["books", "or"],
         "c1": ["any", "default", "severe"],
         "latin": ["big"],

@@ -16,7 +16,10 @@ pytestmark = [pytest.mark.parametrize("load", [Broker.load, recompiled]), pytest
 
 
 def assert_recorded_answers(broker):
-    """That release did not order dates, so it missed one pair. Its results with a card's number are dead letters."""
+    """That release did not order dates, so it missed one pair, and read no exponent.
+
+    Its results with a card's number are dead letters.
+    """
     reports = [broker.publish(document) for document in DOCUMENTS]
     found = sorted(
         [each.subscription_id, each.notification_id, each.document_id, list(each.documents), each.result]
@@ -29,7 +32,9 @@ def assert_recorded_answers(broker):
         row[0] for row in leaks
     ]
     assert [row[3] for row in found if row[0] == "dates in WHERE"] == [["d15", "d16"]]
-    assert [row for row in found if row[0] != "dates in WHERE"] == [row for row in RECORDED if row not in leaks]
+    (exponent,) = (row for row in found if (row[0], row[2]) == ("an exponent", "d17"))
+    unchanged = [row for row in found if row[0] != "dates in WHERE" and row is not exponent]
+    assert unchanged == [row for row in RECORDED if row not in leaks]
 
 
 def test_all_queries_load_with_their_answers(load):

@@ -29,6 +29,7 @@ def rows_of(count):
 
 
 @pytest.mark.parametrize(("question", "expected"), [("never_matching", 2 * 10 - 1), ("warnings", 3 * 10 + 3 * 70 - 1)])
+@pytest.mark.allows_misleading
 def test_a_batch_gets_the_warnings_of_its_single_subscriptions(question, expected):
     rows, broker = list(rows_of(70)), Broker()
     broker.register_many(rows[:600])

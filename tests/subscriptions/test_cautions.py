@@ -13,6 +13,7 @@ from sardonyx.store import Store
 MISLEADING = "/a[b = true()]"
 
 
+@pytest.mark.allows_misleading
 def test_register_warns() -> None:
     with pytest.warns(UserWarning, match=r"subscription 's' is registered, but note: .*true\(\)") as told:
         Broker().register("s", MISLEADING)
@@ -25,7 +26,7 @@ def test_many_with_one_reason_are_one_warning(tmp_path: Path) -> None:
     with Store() as store:
         for (warning,) in (Broker().register_many(file).warnings, store.register_many(file).warnings):
             assert warning.startswith(f"{file}:2: subscription '2' (and 1,499 more) is registered, but note: ")
-    result = CliRunner().invoke(main, ["check", str(file)])
+    result = CliRunner().invoke(main, ["check", "--limit", "allow_misleading_queries=true", str(file)])
     assert result.exit_code == 0
     assert "(and 1,499 more)" in " ".join(result.stderr.split())
 

@@ -73,6 +73,7 @@ def explained(query: str, payload: str | bytes, **options: object) -> str:
         ("//a/@k/text()", "<a k='1'/>", "an attribute has no `text()`"),
     ],
 )
+@pytest.mark.allows_misleading
 def test_hints(query: str, payload: str, hint: str) -> None:
     said = explained(query, payload, namespaces=CAP)
     assert hint in said, said
@@ -149,6 +150,7 @@ def test_there_are_no_idle_hints() -> None:
 
 
 @pytest.mark.parametrize(("date", "matches"), [("2017-01-01", False), ("2017-01-02", True), ("2016-12-31", False)])
+@pytest.mark.allows_misleading
 def test_what_is_suggested_works(date: str, matches: bool) -> None:
     """The expressions in hints can be used as they are."""
     for query, written in (

@@ -1,5 +1,7 @@
 """A query that cannot mean what it says is refused where its author can answer, and stops nothing that works."""
 
+from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -23,6 +25,7 @@ USELESS = [
     ("xpath", "/e[lower-case(s) = 'Net']", 'write "net"'),
     ("xpath", "//e[0]", "positions are 1, 2"),
     ("xpath", "/e[@id->a]", '"xscl"'),
+    ("xpath", "/order->o[sku->a]", '"xscl"'),
     ("xpath3", "/e[@id->a]", '"xscl"'),
     ("xpath3", "/e[k = 1 and p gt 5]", "write `xs:decimal(p)`"),
     ("xpath3", "/e[string(p) + 1 > 5]", "always an error"),
@@ -62,17 +65,19 @@ def test_an_author_is_refused_and_keeps_the_former_query(language: str, query: s
         Broker(ALLOWING).register("s", query, language=language)
 
 
-@pytest.mark.parametrize("kind", [Broker, Store])
-def test_loading_refuses_only_what_matches_always_or_never(kind: type) -> None:
-    target = kind()
+@pytest.fixture(params=["broker", "store"])
+def target(request: pytest.FixtureRequest) -> Iterator[Broker | Store]:
+    with Store() if request.param == "store" else nullcontext(Broker()) as made:
+        yield made
+
+
+def test_loading_refuses_only_what_matches_always_or_never(target: Broker | Store) -> None:
     report = target.register_many([(query + language, query, language) for language, query, _ in USELESS + WRONG])
     assert {letter.subscription_id: letter.kind for letter in report.refused} == {
         query + language: "misleading_query" for language, query, _ in USELESS
     }
     assert len(target) == len(WRONG)
     assert [advice for *_, advice in WRONG if advice not in "".join(report.warnings)] == []
-    if kind is Store:
-        target.close()
 
 
 @pytest.mark.parametrize("query", ["//item[//price > 5]", "false()", "/e[k and false()]", "true()"])

@@ -17,7 +17,7 @@ from tests.cli.output import json_lines
 from tests.support.shared_data import needs_data
 
 PROBE = (
-    "<probe site='north'><m kind='rate' v='3.2e-9'/><m kind='shift' v='+12.5'/><m kind='ok' v='yes'/>"
+    "<probe site='north'><m kind='rate' v='INF'/><m kind='shift' v='+INF'/><m kind='ok' v='yes'/>"
     "<m kind='level' v='7'/><price>1,5</price><note>n/a</note><blank/><due>4 May 2025</due><tags>1 x 3</tags></probe>"
 )
 
@@ -38,19 +38,19 @@ def values(query: str, document: str, **fields: Any) -> list[str]:
 @pytest.mark.parametrize(
     ("language", "query", "expected"),
     [
-        ("xpath", "//m[@v < 1]", ["+12.5", "3.2e-9"]),
-        ("xpath", "//m[@kind = 'rate' and @v < 1]", ["3.2e-9"]),
-        ("xpath", "//m[@v < 1][@kind = 'shift']", ["+12.5"]),
-        ("xpath", "//m[@kind = 'rate']/@v < 1", ["3.2e-9"]),
-        ("xpath", "//m[2][@v < 1]", ["+12.5"]),
-        ("xpath", "//m[@v < 1][1]", ["+12.5", "3.2e-9"]),
+        ("xpath", "//m[@v < 1]", ["+INF", "INF"]),
+        ("xpath", "//m[@kind = 'rate' and @v < 1]", ["INF"]),
+        ("xpath", "//m[@v < 1][@kind = 'shift']", ["+INF"]),
+        ("xpath", "//m[@kind = 'rate']/@v < 1", ["INF"]),
+        ("xpath", "//m[2][@v < 1]", ["+INF"]),
+        ("xpath", "//m[@v < 1][1]", ["+INF", "INF"]),
         ("xpath", "//m[@kind = 'level' and @v < 1]", []),
-        ("xpath", "//m[@kind != 'shift' or @v < 1]", ["+12.5"]),
+        ("xpath", "//m[@kind != 'shift' or @v < 1]", ["+INF"]),
         ("xpath", "/probe[@site = 'south']/price[. > 1]", []),
         ("xpath", "/other[price > 1]", []),
         ("xpath", "/probe[not(price > 1)]", ["1,5"]),
         ("xpath", "/probe[price = 2 and m/@v = 2]", ["1,5"]),
-        ("xpath", "/probe[price > 1 and m[1]/@v > 0]", ["1,5", "3.2e-9"]),
+        ("xpath", "/probe[price > 1 and m[1]/@v > 0]", ["1,5", "INF"]),
         ("xpath", "sum(//price) > 1 or //price/text() * 2 = 3", ["1,5"]),
         ("xpath", "//price[number() > 1]", ["1,5"]),
         ("xpath", "//*[. > 100]", ["1,5", "4 May 2025"]),
@@ -62,7 +62,7 @@ def values(query: str, document: str, **fields: Any) -> list[str]:
         ("xpath3", "//m[@kind = ('rate', 'level') and @v < 1]", []),
         ("xpath3", "//m[@v castable as xs:double and @v < 1]", []),
         ("xpath3", "//m[if (@kind = 'ok') then @v = 'yes' else @v < 1]", []),
-        ("xpath3", "//m[@kind = 'rate'][xs:decimal(@v) < 1]", ["3.2e-9"]),
+        ("xpath3", "//m[@kind = 'rate'][xs:decimal(@v) < 1]", ["INF"]),
         ("xpath3", "/probe[note > 1 and blank > 1]", ["n/a"]),
         ("xpath3", "/probe[number(note) > 1 or number(price) > 1]", ["1,5"]),
         ("xpath3", "/probe[avg(price) > 1]", ["1,5"]),
@@ -102,7 +102,7 @@ def test_explain_points_to_xpath3_and_that_helps() -> None:
     query = "//m[@kind = 'rate' and @v < 0.001]"
     said = Broker().explain(Subscription("s", query), PROBE)
     assert not said.matched
-    assert said.hints == ('"3.2e-9" at /probe/m[1]/@v is not a number in XPath 1.0; the language `xpath3` reads it',)
+    assert said.hints == ('"INF" at /probe/m[1]/@v is not a number; the language `xpath3` reads it',)
     better = Broker().explain(Subscription("s", query, "xpath3"), PROBE)
     assert (better.matched, better.hints) == (True, ())
 
@@ -154,15 +154,15 @@ def test_match_counts_them_on_standard_error(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     Path("s.txt").write_text("/a[p > 1]\n")
-    for name, prices in {"one": ["1,5", "2e3"], "two": ["1,5"], "fine": ["5"]}.items():
+    for name, prices in {"one": ["1,5", "INF"], "two": ["1,5"], "fine": ["5"]}.items():
         Path(f"{name}.xml").write_text(f"<a>{''.join(f'<p>{price}</p>' for price in prices)}</a>")
     assert CliRunner().invoke(main, ["match", "-s", "s.txt", *options, "fine.xml"]).stderr == ""
     result = CliRunner().invoke(main, ["match", "-s", "s.txt", *options, "one.xml", "fine.xml", "two.xml"])
     assert result.exit_code == codes.FOUND
     assert result.stderr.splitlines() == [
         "warning: 3 unreadable values of p in 2 documents, for subscriptions such as '1':",
-        """  one.xml: "1,5" at /a/p[1] is not a number in XPath 1.0; `translate(…, ',', '.')` reads it""",
-        '  one.xml: "2e3" at /a/p[2] is not a number in XPath 1.0; the language `xpath3` reads it',
+        """  one.xml: "1,5" at /a/p[1] is not a number; `translate(…, ',', '.')` reads it""",
+        '  one.xml: "INF" at /a/p[2] is not a number; the language `xpath3` reads it',
     ]
 
 
@@ -182,7 +182,7 @@ def test_a_failed_cast_in_a_transformation_is_a_dead_letter_and_hides_no_match(
 def test_explain_names_a_cast_and_no_other_language_for_a_join() -> None:
     join = Subscription("s", "/probe->a[m/@v < 1][@site->x] JOIN{x = y, 1 h} /other[@site->y]", "xscl")
     hints = Broker().explain(join, PROBE, "<other site='north'/>").hints
-    assert hints[0] == '"3.2e-9" at /probe/m[1]/@v is not a number in XPath 1.0; `xs:double(…)` reads it'
+    assert hints[0] == '"INF" at /probe/m[1]/@v is not a number; `xs:double(…)` reads it'
 
 
 @pytest.mark.parametrize("day", ["2026-05-02", "2026-05-02T10:00:00Z"])
@@ -234,7 +234,7 @@ def test_other_ways_to_write_a_number_are_counted_and_the_advice_reads_them(text
     broker = Broker()
     broker.register_many([("old", "/v > 1"), ("new", "number(/v) > 1", "xpath3")])
     results = found(broker, f"<v>{text}</v>")
-    assert [each.subscription_ids for each in results] in ([("old",), ("new",)], [("new",), ("old",)])
+    assert [each.subscription_ids for each in results] == [("new", "old")]
     call = str(results[0].examples[0].advice).split("`")[1].replace("…", "/v")
     broker.register("advised", f"{call} = {number}")
     assert broker.match(f"<v>{text}</v>") == ["advised"]
@@ -257,6 +257,7 @@ def test_names_with_digits_are_not_counted(text: str) -> None:
         ("xpath3", "//v[xs:integer(.) mod 97 = 1]", False),
     ],
 )
+@pytest.mark.allows_misleading
 def test_digits_that_a_double_rounds_are_counted_where_they_matter(language: str, query: str, is_rounded: bool) -> None:
     broker = Broker()
     broker.register("s", query, language=language)

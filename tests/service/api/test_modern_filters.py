@@ -60,6 +60,7 @@ def test_the_time_in_an_alert_is_not_now(client: TestClient, service: Service) -
         ("xscl", "/a[b = true()][k->x] JOIN{x = y, 1 h} /c[k->y]"),
     ],
 )
+@pytest.mark.allows_misleading
 def test_a_misleading_query_is_told_of(client: TestClient, language: str, query: str) -> None:
     draft = {"query": query, "language": language}
     (warning,) = client.put("/v1/subscriptions/s", json=draft).json()["warnings"]

@@ -501,6 +501,9 @@ BEGIN
     SELECT u.document, n.number::bigint,
         CASE WHEN a.answer IS NULL THEN 'unsupported' WHEN a.answer <> 'true' THEN 'evaluation' END,
         CASE WHEN a.answer IS NULL THEN 'only a process of Sardonyx can decide this one'
+            -- How an expression gives up (rewrite/libxml2/numbers.rs).
+            WHEN a.answer LIKE '%Unregistered function%'
+            THEN 'xpath() cannot read several numbers with a plus sign; only a process of Sardonyx can decide this one'
             WHEN a.answer <> 'true' THEN a.answer END
     FROM undecided AS u
     CROSS JOIN LATERAL (

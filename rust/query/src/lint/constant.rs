@@ -4,6 +4,7 @@
 //! selects something.
 
 use super::misleading::{Pitfall, Subject, is_true_literal, pitfalls};
+use super::mistyped::type_error;
 use crate::eval::compare_numbers;
 use crate::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, PathStart};
 
@@ -54,6 +55,9 @@ pub(super) fn outcome(subject: Subject<'_>, id: ExprId) -> Outcome {
         Expr::Path(start, first) => {
             let primary = if let PathStart::Expr(primary) = start { Some(primary) } else { None };
             of_path(subject, primary, query.steps(first).flat_map(|step| query.list(step.predicates)))
+        }
+        Expr::General(_, a, b) | Expr::Value(_, a, b) if [a, b].iter().any(|id| type_error(query, *id).is_some()) => {
+            NotTrue
         }
         Expr::Filter(primary, predicates) => of_path(subject, Some(primary), query.list(predicates)),
         _ => of_test(subject, id),
