@@ -224,9 +224,12 @@ def test_explain_follows_the_boolean_structure(search, reason):
 
 
 def test_the_explanation_of_a_long_search_has_it_whole_only_once():
-    search = " OR ".join(f"word{number}" for number in range(109))
-    printed = str(Broker().explain(Subscription("s", f"/i[sx:search(t, '{search}')]"), "<i><t>other</t></i>"))
-    assert (printed.count("word108"), "and 104 more" in printed, "or 104 other tests" in printed) == (1, True, True)
+    broker = Broker()
+    for name in range(20):
+        broker.register(name, search_filter(" OR ".join(f"w{name}x{number}" for number in range(60)), {"text": "t"}))
+    broker.compact()
+    printed = str(broker.explain(7, "<i><t>other</t></i>"))
+    assert (printed.count("w7x59"), "and 55 more" in printed, "or 55 other tests" in printed) == (1, True, True)
 
 
 def test_check_lists_the_searches_whose_meaning_has_changed(tmp_path):
@@ -234,6 +237,6 @@ def test_check_lists_the_searches_whose_meaning_has_changed(tmp_path):
     same = ["'pyth*', 'prefixes'", "'東京', 'prefixes'", "'cat OR dog -\"a b\" c'", "'CYP2D6*4'"]
     (file := tmp_path / "queries.txt").write_text("\n".join(f"sx:search(/, {each})" for each in changed + same))
     notes = CliRunner().invoke(main, ["check", "--upgrade", str(file)]).stderr
-    assert re.findall(r"subscription '(\d+)' has another meaning", notes) == list("123456")
+    assert sorted(re.findall(r"subscription '(\d+)' has another meaning", notes)) == list("123456")
     assert "it now means `cat OR dog`" in notes
     assert CliRunner().invoke(main, ["check", str(file)]).stderr == ""

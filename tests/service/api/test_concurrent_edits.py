@@ -56,7 +56,10 @@ class Model:
                     return False
                 self.has_spare = False
             case "put" | "import":
-                return self._register((known or NEW) | fields)
+                is_registered = self._register((known or NEW) | fields)
+                if kind == "import" and known and not is_registered and fields.get("paused"):
+                    known["paused"] = True  # also a refused row switches its subscription off
+                return is_registered
             case _ if known is None:
                 return False
             case "delete":

@@ -1,6 +1,5 @@
 """The list of matches and the page of a document, in the API and the console."""
 
-import re
 from xml.sax.saxutils import escape
 
 from lxml import html
@@ -42,7 +41,7 @@ def test_matches_are_read_by_alert_and_by_page(site, monkeypatch):
     bill, newest = user.get("/v1/matches?limit=2")
     said = {"title": "Day 29", "source": "Birds", "date": "2026-05-04T08:00:00Z", "link": "https://example.org/a"}
     assert newest.items() >= {**said, "subscription_id": "heron", "subscription_name": "Herons"}.items()
-    assert re.fullmatch(r"… .*Nothing stirs\. A heron lands\.", newest["passage"])
+    assert newest["passage"] == "A heron lands."
     assert (bill["source"], bill["link"]) == ("bills", None)
     assert all(bill["fields"][label] in bill["title"] for label in ("Invoice", "Amount"))
 

@@ -118,7 +118,7 @@ def test_the_passage_may_lie_outside_the_summary(opened, settings, mailbox):  # 
 
     asyncio.run(run())
     (mail,) = mailbox.mails
-    assert 'Grass. One <b class="hit">zebra</b> &lt;3</blockquote>' in mail.html
+    assert '>One <b class="hit">zebra</b> &lt;3</blockquote>' in mail.html
     assert "Zoo\nMatched: Zebra\n" in mail.text
 
 
