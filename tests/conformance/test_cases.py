@@ -26,6 +26,8 @@ SCENARIOS = {"sub-delete", "sub-replace", "sub-now-evaluated-late", "sub-overlap
 
 # What a case allows besides its expected answer, where Sardonyx took that way: (case, document) to the error.
 ALTERNATIVES = {("lim-deep-nesting", 0): "limit", ("lim-deep-nesting", 1): "limit"}
+# Where Sardonyx departs from XPath 1.0 on purpose: (case, document) to the results.
+DEPARTURES = {("cmp-number-exponent", 0): [True, False]}
 
 
 def _cases() -> list[dict[str, Any]]:
@@ -74,7 +76,7 @@ def test_case(case: dict[str, Any], matcher: Any) -> None:
         else:
             wanted = [
                 str(at)
-                for at, result in enumerate(expected["results"])
+                for at, result in enumerate(DEPARTURES.get((case["id"], position), expected["results"]))
                 if result is True and case["subscriptions"][at]["lang"] == "xpath"
             ]
             assert index.match(document, matcher=matcher) == sorted(wanted), (

@@ -11,7 +11,7 @@ from tests.support.drivers import engine
 from tests.support.oracles import libxml2
 
 CASES = load()
-CASE_COUNT = 110
+CASE_COUNT = 111
 ERRORS: dict[str, tuple[type[Exception], ...]] = {
     "not_well_formed": (errors.NotWellFormedError,),
     "encoding": (errors.EncodingError, errors.NotWellFormedError),

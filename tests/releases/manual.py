@@ -34,6 +34,7 @@ BREAKS: list[Break] = [
     Break(
         "reference/api-connectors.md", "    is_known_by_content: bool = False,\n", "", "`Message.is_known_by_content`"
     ),
+    Break("guides/why-not.md", "not a number in XPath 1.0;", "not a number;", "they now count as numbers"),
     Break("guides/spark-pipelines.md", "lake, all_files: true, ", "lake, ", "If you set `all_files`"),
     Break("reference/api-spark.md", "    all_files: bool = False,\n", "", "If you set `all_files`"),
     Break(

@@ -86,6 +86,19 @@ def test_a_doubt_and_a_deliberate_constant_are_only_warnings(query: str) -> None
         Broker().register("s", query)
 
 
+@pytest.mark.parametrize(
+    ("language", "query", "meant"),
+    [
+        ("xquery", "for $e in /e where $e/paid = true return $e", "`$e/paid = 'true'`"),
+        ("xscl", JOIN.format("", "[paid = true()]"), "`paid = 'true'`"),
+    ],
+)
+def test_the_spelling_suits_a_query_that_ignores_namespaces(language: str, query: str, meant: str) -> None:
+    with pytest.raises(MisleadingQueryError) as refusal:
+        sardonyx.check(query, language=language, ignore_namespaces=True)
+    assert meant in refusal.value.message
+
+
 def test_a_where_may_order_dates() -> None:
     report = Broker().register_many([("s", JOIN.format(" WHERE n > '2026-01-01'", ""), "xscl")])
     assert (report.registered, report.warnings) == (1, ())

@@ -17,7 +17,7 @@ from tests.cli.output import json_lines
 from tests.support.shared_data import needs_data
 
 PROBE = (
-    "<probe site='north'><m kind='rate' v='INF'/><m kind='shift' v='+INF'/><m kind='ok' v='yes'/>"
+    "<probe site='north'><m kind='rate' v='-INF'/><m kind='shift' v='+INF'/><m kind='ok' v='yes'/>"
     "<m kind='level' v='7'/><price>1,5</price><note>n/a</note><blank/><due>4 May 2025</due><tags>1 x 3</tags></probe>"
 )
 
@@ -38,19 +38,19 @@ def values(query: str, document: str, **fields: Any) -> list[str]:
 @pytest.mark.parametrize(
     ("language", "query", "expected"),
     [
-        ("xpath", "//m[@v < 1]", ["+INF", "INF"]),
-        ("xpath", "//m[@kind = 'rate' and @v < 1]", ["INF"]),
+        ("xpath", "//m[@v < 1]", ["+INF", "-INF"]),
+        ("xpath", "//m[@kind = 'rate' and @v < 1]", ["-INF"]),
         ("xpath", "//m[@v < 1][@kind = 'shift']", ["+INF"]),
-        ("xpath", "//m[@kind = 'rate']/@v < 1", ["INF"]),
+        ("xpath", "//m[@kind = 'rate']/@v < 1", ["-INF"]),
         ("xpath", "//m[2][@v < 1]", ["+INF"]),
-        ("xpath", "//m[@v < 1][1]", ["+INF", "INF"]),
+        ("xpath", "//m[@v < 1][1]", ["+INF", "-INF"]),
         ("xpath", "//m[@kind = 'level' and @v < 1]", []),
         ("xpath", "//m[@kind != 'shift' or @v < 1]", ["+INF"]),
         ("xpath", "/probe[@site = 'south']/price[. > 1]", []),
         ("xpath", "/other[price > 1]", []),
         ("xpath", "/probe[not(price > 1)]", ["1,5"]),
         ("xpath", "/probe[price = 2 and m/@v = 2]", ["1,5"]),
-        ("xpath", "/probe[price > 1 and m[1]/@v > 0]", ["1,5", "INF"]),
+        ("xpath", "/probe[price > 1 and m[1]/@v > 0]", ["-INF", "1,5"]),
         ("xpath", "sum(//price) > 1 or //price/text() * 2 = 3", ["1,5"]),
         ("xpath", "//price[number() > 1]", ["1,5"]),
         ("xpath", "//*[. > 100]", ["1,5", "4 May 2025"]),
@@ -62,7 +62,7 @@ def values(query: str, document: str, **fields: Any) -> list[str]:
         ("xpath3", "//m[@kind = ('rate', 'level') and @v < 1]", []),
         ("xpath3", "//m[@v castable as xs:double and @v < 1]", []),
         ("xpath3", "//m[if (@kind = 'ok') then @v = 'yes' else @v < 1]", []),
-        ("xpath3", "//m[@kind = 'rate'][xs:decimal(@v) < 1]", ["INF"]),
+        ("xpath3", "//m[@kind = 'rate'][xs:decimal(@v) < 1]", ["-INF"]),
         ("xpath3", "/probe[note > 1 and blank > 1]", ["n/a"]),
         ("xpath3", "/probe[number(note) > 1 or number(price) > 1]", ["1,5"]),
         ("xpath3", "/probe[avg(price) > 1]", ["1,5"]),
@@ -102,7 +102,7 @@ def test_explain_points_to_xpath3_and_that_helps() -> None:
     query = "//m[@kind = 'rate' and @v < 0.001]"
     said = Broker().explain(Subscription("s", query), PROBE)
     assert not said.matched
-    assert said.hints == ('"INF" at /probe/m[1]/@v is not a number; the language `xpath3` reads it',)
+    assert said.hints == ('"-INF" at /probe/m[1]/@v is not a number; the language `xpath3` reads it',)
     better = Broker().explain(Subscription("s", query, "xpath3"), PROBE)
     assert (better.matched, better.hints) == (True, ())
 
@@ -182,7 +182,7 @@ def test_a_failed_cast_in_a_transformation_is_a_dead_letter_and_hides_no_match(
 def test_explain_names_a_cast_and_no_other_language_for_a_join() -> None:
     join = Subscription("s", "/probe->a[m/@v < 1][@site->x] JOIN{x = y, 1 h} /other[@site->y]", "xscl")
     hints = Broker().explain(join, PROBE, "<other site='north'/>").hints
-    assert hints[0] == '"INF" at /probe/m[1]/@v is not a number; `xs:double(…)` reads it'
+    assert hints[0] == '"-INF" at /probe/m[1]/@v is not a number; `xs:double(…)` reads it'
 
 
 @pytest.mark.parametrize("day", ["2026-05-02", "2026-05-02T10:00:00Z"])

@@ -4,6 +4,7 @@ Generators, corpora and the suites of the standards write whatever a language al
 tests ask for the setting with the marker `allows_misleading`. The rest, and the manual's examples, run without it.
 """
 
+import os
 import re
 from collections.abc import Iterator
 from functools import cache
@@ -17,6 +18,7 @@ _FOLDERS = tuple(
     f"tests/{name}/"
     for name in ("conformance", "corpus", "hostile", "property", "routing", "simulation", "spark/joins")
 )
+_VARIABLE = "SARDONYX_LIMITS__ALLOW_MISLEADING_QUERIES"
 _for_core = Limits.for_core
 
 
@@ -31,7 +33,11 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     is_generated = item.nodeid.startswith(_FOLDERS) or _imports_generators(item.path)
     if not is_generated and item.get_closest_marker("allows_misleading") is None:
         return (yield)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("SARDONYX_LIMITS__ALLOW_MISLEADING_QUERIES", "true")
-        patch.setattr(Limits, "for_core", lambda limits: _for_core(limits) | {"allow_misleading_queries": True})
-        return (yield)
+    # Only for child processes: a variable in `os.environ` makes each `Broker()` twenty times as slow.
+    os.putenv(_VARIABLE, "true")
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Limits, "for_core", lambda limits: _for_core(limits) | {"allow_misleading_queries": True})
+            return (yield)
+    finally:
+        os.unsetenv(_VARIABLE)

@@ -187,6 +187,7 @@ def test_a_block_that_matches_nothing_is_reported(rig, tenant):
          ["/a[b-c][2][b-c]", "/*/d[e][f[./g[h=1]]]", "/i"], ["./f/g[h=1]"]),
     ],
 )  # fmt: skip
+@pytest.mark.allows_misleading
 def test_a_join_is_taken_apart(query, blocks, keys):
     (broker := Broker()).register("q", query, language="xscl")
     outline = outline_of(broker.index, "q")

@@ -230,7 +230,7 @@ fn functions() {
         ("boolean('false')", "true"),
         ("not('')", "true"),
         ("number(true())", "1"),
-        ("number('1e3')", "NaN"),
+        ("number('1e3')", "1000"),
         ("number('')", "NaN"),
         ("sum(//none)", "0"),
         ("sum(//e)", "NaN"),

@@ -301,6 +301,10 @@ fn cases_from_complaints() {
         if subscriptions.iter().all(|subscription| subscription["lang"] != "xpath") {
             continue;
         }
+        if id == "cmp-number-exponent" {
+            tally.excluded.push(format!("{id}: a document's number may have an exponent, unlike in XPath 1.0"));
+            continue;
+        }
         let Some(per_document) = case["expected"]["per_document"].as_array() else {
             tally.excluded.push(format!("{id}: about delivery, not about the value of an expression"));
             continue;

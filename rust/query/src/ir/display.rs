@@ -5,7 +5,7 @@
 
 mod modern;
 
-use super::alternatives::{ANY, shown};
+use super::alternatives::{ANY, is_ignoring, shown};
 use super::cells::{
     ArithmeticOp, Axis, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, ListId, NONE, NodeTest, PathStart,
     Query, Step, StepId,
@@ -374,6 +374,10 @@ impl<'a> Printer<'a> {
             NameTest::Expanded(uri, local) => (uri, local),
             NameTest::Namespace(uri) => (uri, "*"),
         };
+        // The binding that stands for `ignore_namespaces` has no prefix that a query could write.
+        if uri == ANY && is_ignoring(prefixes) {
+            return out.push_str(local);
+        }
         // Unprefixed means the default namespace for elements, but never for attributes or `*`.
         let default = prefixes.iter().find(|(prefix, _)| prefix.is_empty()).map_or("", |(_, uri)| uri);
         if local != "*" && uri == if attribute { "" } else { default } {
