@@ -855,7 +855,7 @@ class JoinState:
         now_us: Any | None = None,
         trees: Sequence[Tree | None] | None = None,
         undated: Any = ...,
-        matching: tuple[str, int, Index | None] | None = None,
+        matching: tuple[str, int, Index | None, bool] | None = None,
         time_forms: Any | None = None,
         places: Sequence[int] | None = None,
     ) -> dict[str, Any]:
@@ -863,9 +863,9 @@ class JoinState:
 
         `arrivals_us` says when each arrived; without it none is too far ahead. `now_us` is what
         `current-dateTime()` is in the results that they complete; both times and `trees` are given as for
-        `Index.match_batch`. `matching` has its `matcher`, `sharing` and `routing`: then filters and transformations are
-        asked in the same parse, the key `matched` has its tables, only these report what cannot be parsed, and a
-        document with a null id is not joined.
+        `Index.match_batch`. `matching` has its `matcher`, `sharing`, `routing` and `hits`: then filters and
+        transformations are asked in the same parse, the key `matched` has its tables, only these report what cannot be
+        parsed, and a document with a null id is not joined.
 
         The keys are the fields of `sardonyx.joins.output.JoinOutput`.
         """

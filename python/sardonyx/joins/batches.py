@@ -134,9 +134,9 @@ def _table_of(items: Sequence[Any], schema: pa.Schema) -> pa.Table:
         return value.encode(errors="backslashreplace").decode() if isinstance(value, str) else value
 
     def column(field: pa.Field) -> pa.Array:
-        values = [storable(getattr(item, field.name)) for item in items]
         if field == HITS:
-            values = [list(map(asdict, hits)) for hits in values]
+            return pa.array([list(map(asdict, item.hits)) for item in items], field.type)
+        values = [storable(getattr(item, field.name)) for item in items]
         if pa.types.is_dictionary(field.type):  # before version 25, PyArrow cannot build one of large strings directly
             return pa.array(values, field.type.value_type).dictionary_encode().cast(field.type)
         return pa.array(values, field.type)

@@ -17,6 +17,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import marked
 from sardonyx.service.delivery.passages import hits_in, passage, search_for, spans
 from sardonyx.service.delivery.text import cut, plain, readable
+from sardonyx.settings import BrokerSettings
 from sardonyx.store.records import StoredDocument
 
 __all__ = ["Preview", "previews"]
@@ -39,12 +40,13 @@ def previews(
     account: Account, documents: Iterable[StoredDocument], draft: Subscription, words: str
 ) -> Iterator[Preview]:
     """The documents that a search has found; without `words`, a rule. It loads one at a time."""
+    settings = account.broker_settings or BrokerSettings()
     for each in documents:
         stored = account.document(each.number) if each.size <= _LARGEST_BYTES else None
         title, shown = None, ""
         terms = words
         if stored is not None and stored.payload is not None:
-            hits = hits_in(Document("", stored.payload), draft, account.broker_settings) if words else ()
+            hits = hits_in(Document("", stored.payload), draft, settings) if words else ()
             terms = search_for(hits) or words
             with suppress(DocumentError):
                 title, shown = _title_and_passage(account.profile(each.stream), stored.payload, terms, hits)
