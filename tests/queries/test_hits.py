@@ -9,6 +9,7 @@ from click.testing import CliRunner
 
 from sardonyx import Broker, BrokerSettings, Hit
 from sardonyx.cli import main
+from sardonyx.service.delivery import passages
 
 DOCUMENT = (
     "<r><i k='1'><t>Café <i>KRAS</i><sup>G12C</sup> cat</t><d>cat, dog and cat</d></i>"
@@ -29,6 +30,8 @@ S = "sx:search"
         (f"//i[{S}(t, 'cat') and @k = 2 or {S}(d, 'owl')]", [(D2, "owl", 1)]),
         (f"//i[{S}(*, 'dog')][@k = 2]", [(T2, "dog", 1)]),
         (f"//i[{S}(*, 'dog')]/x", [(T2, "dog", 1)]),
+        (f"/r[i[{S}(*, 'dog')]/d = 'owl']", [(T2, "dog", 1)]),
+        (f"1 < //i[{S}(*, 'dog')]/@k", [(T2, "dog", 1)]),
         (f"(//i[{S}(*, 'dog')])[1]", [(D1, "dog", 1)]),
         (f"/r/i[{S}(*, 'dog')][last()]", [(T2, "dog", 1)]),
         (f"//i[not({S}(t, 'cat'))] | //t[{S}(., 'kras')]", [(T1, "kras", 1)]),
@@ -99,9 +102,32 @@ def test_hits_beyond_the_limit_are_reported_and_their_matches_stay():
     broker = Broker(BrokerSettings(limits={"output_bytes": 1024}), hits=True)
     broker.register_many((f"{n:02}", f"//i[{S}(d, 'owl -w{n}')]") for n in range(20))
     report = broker.publish(DOCUMENT)
-    assert sorted(len(each.hits) for each in report) == [0] * 11 + [1] * 9
+    assert sorted(len(each.hits) for each in report) == [0] * 12 + [1] * 8
     (letter,) = report.dead_letters
     assert "it matches, but its hits are left out" in letter.message
+
+
+@pytest.mark.parametrize(
+    ("term", "name", "others", "limits"),
+    [
+        ("owl" + "!" * 200, "r", 0, {"output_bytes": 2000}),
+        ("owl", "r" * 200, 0, {"output_bytes": 2000}),
+        ("owl", "r", 2000, {"cost_limit": 100_000}),
+    ],
+    ids=["terms", "paths", "searched nodes"],
+)
+def test_all_that_hits_take_counts_against_the_limits(term, name, others, limits):
+    broker = Broker(BrokerSettings(limits=limits), hits=True)
+    broker.register_many({"s": f"//t[{S}(., '{term}')]"})
+    report = broker.publish(f"<{name}>{'<t>owl</t>' * 10}{'<t/>' * others}</{name}>")
+    assert [each.hits for each in report] == [()]
+    assert "its hits are left out" in report.dead_letters[0].message
+
+
+def test_the_passage_of_a_message_stays_short_for_a_long_word():
+    word = "a" * 5000
+    assert len(passages.passage("x " * 100 + word, ["a*"])) <= 400
+    assert len(passages.passage_of_hits([Hit("a*", None, 1, word, 0, len(word))])) <= 400
 
 
 def test_the_command(tmp_path):

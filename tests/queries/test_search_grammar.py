@@ -8,6 +8,7 @@ from click.testing import CliRunner
 from sardonyx import Broker, BrokerSettings, Subscription, _core, literal, search_filter
 from sardonyx.cli import main
 from sardonyx.errors import QuerySyntaxError, SubscriptionError
+from sardonyx.subscriptions import tabular
 from tests.queries.test_search import announced, html
 
 KRAS = "<t>Mutant <i>KRAS</i><sup>G12C</sup> and BRAF<sup>V600E</sup> tumours</t>"
@@ -29,6 +30,7 @@ CASES = [
     ("<t>CD4+ T cells</t>", 'CD4 "CD4 T cells" "CD4+ T cells"', True),
     ("<t>CD4 T cells, CD8+ T cells</t>", '"CD4+ T cells"', False),
     ("<t>CD4<sup>+</sup>CD25⁺ cells and Ca²⁺</t>", '"CD4+ CD25 cells" CD25+ Ca2+ Ca²⁺', True),
+    ("<t>take 5㎎ daily</t>", "5mg", True),
     ("<t>C and more</t>", "more -C++", True),
     # superscripts and subscripts
     (KRAS, "KRAS G12C KRASG12C V600E", True),
@@ -97,6 +99,7 @@ AMBIGUOUS = [
     ("landlord % tenant", "write NOT"),
     ("heart ADJ3 attack", "write NEAR/3"),
     ("heart AROUND(4) attack", "write NEAR/4"),
+    ("heart around(4) attack", "write NEAR/4"),
     ("heart NEAR attack", "write NEAR/10"),
     ("a NEAR/2 b NEAR/2 c", "a chain of NEAR"),
     ("a NEAR/2 (b c)", "a group with only OR on each side"),
@@ -152,6 +155,27 @@ def test_the_whole_syntax_is_looked_up(search):
     assert broker.stats()["candidate_rows"] <= 2
 
 
+def test_the_occurrences_of_near_terms_count_against_the_cost_limit():
+    broker = Broker(BrokerSettings(limits={"cost_limit": 100_000}))
+    broker.register("s", f"sx:search(/, '({' OR '.join('a' * length + '*' for length in range(1, 11))}) NEAR/1 b')")
+    assert [letter.kind for letter in broker.publish(f"<t>b {'aaaaaaaaaa ' * 1000}</t>").dead_letters] == ["cost_limit"]
+
+
+@pytest.mark.parametrize(
+    ("search", "spelled"),
+    [
+        ("pyth*", ["pyth*"]),
+        ("cat or dog", ["cat", "dog"]),
+        ("cat NEAR/2 dog -C++", ["cat", "dog"]),
+        pytest.param(" OR ".join(f"word{number}*" for number in range(1500)), [], id="long"),
+    ],
+)
+def test_a_site_announces_only_searches_that_the_last_release_reads_alike(search, spelled):
+    *_, site = announced([Subscription("s", f"/i[sx:search(t, '{search}')]")])
+    searches = _core.searches(tabular.table_of([site["s"]]))
+    assert sorted(searches) == [(f'"{term}"', term.endswith("*")) for term in spelled]
+
+
 def test_a_long_search_over_several_paths_is_decided_by_the_index():
     fields = {name: f"citation/article/{name}/text" for name in "abcd"}
     searches = (" OR ".join(f"word{n}x{term}" for term in range(200)) for n in range(20))
@@ -182,6 +206,7 @@ ARTICLE = "<i><t>Aspirin 3:1 in mice</t><d>Stroke and benzo[a]pyrene, said Smith
         ("x')] | /*[('", None),
         ("title:aspirin NEAR/3 author:smith", None),
         ("title:", None),
+        ("a (b OR c " * 9 + "d" + ")" * 9, None),
         ("[title] aspirin", None),
         ("aspirin\0\ud800 “in mice”", True),
     ],

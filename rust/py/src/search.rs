@@ -56,7 +56,12 @@ fn by_field<'s>(py: Python<'_>, search: Search<'s>) -> PyResult<Py<PyAny>> {
         (None, Search::Not(part)) => ("not", vec![*part], Search::All),
         (None, Search::All(parts)) => ("and", parts, Search::All),
         (None, Search::Any(parts)) => ("or", parts, Search::Any),
-        (field, leaf) => return ("search", (field.flatten(), leaf.to_string())).into_py_any(py),
+        (field, leaf) => {
+            // This spelling may have more parentheses than the visitor's.
+            let written = leaf.to_string();
+            Search::parse(&written).map_err(PyValueError::new_err)?;
+            return ("search", (field.flatten(), written)).into_py_any(py);
+        }
     };
     // The operands in one field become one search.
     let mut groups: Vec<(Option<Option<usize>>, Vec<Search<'s>>)> = Vec::new();

@@ -15,7 +15,7 @@ from sardonyx.model import Document, Hit, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import marked
-from sardonyx.service.delivery.passages import hits_in, passage, search_for, spans
+from sardonyx.service.delivery.passages import hits_in, passage, passage_of_hits, search_for, spans
 from sardonyx.service.delivery.text import cut, plain, readable
 from sardonyx.store.records import StoredDocument
 
@@ -64,5 +64,5 @@ def _title_and_passage(
         text = plain("\n".join(facts.paragraphs) or fields or readable(as_text(payload)))
         title = facts.headline or facts.title
     is_in_text = spans(f"{title or ''}\n{text}", [words])
-    found = passage(text, [words]) if is_in_text or not hits else plain(hits[0].passage)
+    found = passage(text, [words]) if is_in_text or not hits else passage_of_hits(hits)
     return title, found or cut(" ".join(text.split()), _CHARACTERS)

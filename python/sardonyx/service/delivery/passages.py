@@ -10,15 +10,18 @@ from typing import cast
 from sardonyx import _core
 from sardonyx.broker import QuietBroker
 from sardonyx.model import FILTER_LANGUAGES, Document, Hit, Language, Namespaces, Subscription
+from sardonyx.service.delivery.text import cut, plain
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions import lookups, tabular
 
-__all__ = ["MOST_SEARCHES", "hits_in", "passage", "search_for", "searches_in", "spans"]
+__all__ = ["MOST_SEARCHES", "hits_in", "passage", "passage_of_hits", "search_for", "searches_in", "spans"]
 
 MOST_SEARCHES = 10
 """Searches whose words are highlighted in one text."""
 _START_CHARACTERS = 150
 """A match within these needs no passage: every excerpt begins with them."""
+_MOST_CHARACTERS = 400
+"""Of a passage. A word or a phrase may be much longer."""
 
 
 def searches_in(query: str, language: str = "xpath", namespaces: Namespaces | None = None) -> tuple[str, ...]:
@@ -65,4 +68,9 @@ def search_for(hits: Sequence[Hit]) -> str:
 def passage(text: str, searches: Sequence[str]) -> str:
     """The passage of the first match in a plain text; empty if there is none, or every excerpt begins with it."""
     start, end = next(iter(spans(text, searches)), (0, 0))
-    return "" if end <= _START_CHARACTERS else _core.search_passage(text, start, end)
+    return "" if end <= _START_CHARACTERS else cut(_core.search_passage(text, start, end), _MOST_CHARACTERS)
+
+
+def passage_of_hits(hits: Sequence[Hit]) -> str:
+    """The passage of the first of some hits, as a plain text."""
+    return cut(plain(hits[0].passage), _MOST_CHARACTERS)

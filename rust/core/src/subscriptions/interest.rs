@@ -3,10 +3,12 @@
 //! A routing filter may give false positives, but no false negatives.
 
 use super::register::{Language, Refusal, SubscriptionSpec, panic_message};
+use super::searches::searches;
 use sardonyx_index::{Compiled, Compiler, Dialect};
 use sardonyx_query::ir::cells::{Constant, ExprId, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::ir::{alternatives, display};
+use sardonyx_query::library::search::upgrade;
 use sardonyx_query::rewrite::weaken::{self, Target, weaken};
 use sardonyx_query::syntax::xpath::lexer::without_message;
 use sardonyx_query::syntax::xpath::parser::{self, Parser, QueryLimits};
@@ -100,8 +102,15 @@ fn filter(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest,
     let weakened =
         |target| written(&[weaken(compiled.query(), compiled.constants(), &symbols, target)?], &symbols, limits);
     let condition = weakened(Target::Core);
-    let sharper = if weaken::uses_now(source) { weakened(Target::Extended) } else { Some(own) };
+    let sharper =
+        if weaken::uses_now(source) || has_changed_search(given) { weakened(Target::Extended) } else { Some(own) };
     Ok(Interest::of(condition, sharper))
+}
+
+/// Whether a site of the last release would read one of its searches differently.
+fn has_changed_search(given: &SubscriptionSpec<'_>) -> bool {
+    given.query.contains("search")
+        && searches(given).iter().any(|(search, has_option)| upgrade::change(search, *has_option).is_some())
 }
 
 fn transformation(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest, Refusal> {

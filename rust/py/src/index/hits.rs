@@ -19,7 +19,7 @@ use sardonyx_transform::transformer::Transformed;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// What a hit counts against `output_bytes`, apart from its passage.
+/// What a hit counts against `output_bytes`, apart from its texts.
 const HIT_BYTES: u64 = 100;
 
 /// The hits of one document.
@@ -41,6 +41,9 @@ pub(super) struct DocumentHits {
 /// Finds the hits of one match after the other, within the limits of one document.
 struct Collector<'p> {
     finder: HitFinder<'p>,
+    paths: NodePaths<'p>,
+    /// The bytes of all paths that were made, also for hits that are left out.
+    path_bytes: u64,
     found: DocumentHits,
     own: Vec<u32>,
     cost: Budget,
@@ -61,24 +64,45 @@ impl Collector<'_> {
         outcome.map_err(|error| error.of_budget(self.cost.limit()))
     }
 
+    /// The bytes of all hits with those of the current match, whose paths it makes; none if they are too many.
+    fn bytes_with_own(&mut self) -> Option<u64> {
+        let mut bytes = self.found.bytes;
+        for number in &self.own {
+            if bytes.max(self.path_bytes) > self.output_bytes {
+                return None;
+            }
+            let Hit { term, node, passage, .. } = &self.finder.hits()[*number as usize];
+            bytes += HIT_BYTES + (term.len() + passage.text.len()) as u64;
+            if let Some(node) = *node {
+                let path = self.found.paths.entry(node).or_insert_with(|| {
+                    let path = self.paths.path(node);
+                    self.path_bytes += path.len() as u64;
+                    path
+                });
+                bytes += path.len() as u64;
+            }
+        }
+        (bytes <= self.output_bytes).then_some(bytes)
+    }
+
     fn end_match(&mut self, subscription_id: &str, outcome: Result<(), EvaluateError>) {
         self.finder.arrange(&mut self.own);
-        let passages = self.own.iter().map(|number| &self.finder.hits()[*number as usize].passage.text);
-        let bytes = self.found.bytes + passages.map(|text| HIT_BYTES + text.len() as u64).sum::<u64>();
-        let failure = match outcome {
-            Err(error) => Some(Fields::from(error)),
-            Ok(()) => {
-                (bytes > self.output_bytes).then(|| TransformError::OutputLimit { limit: self.output_bytes }.into())
-            }
+        let limit = self.output_bytes;
+        let bytes: Result<u64, Fields> = match outcome {
+            Err(error) => Err(Fields::from(error)),
+            Ok(()) => self.bytes_with_own().ok_or_else(|| TransformError::OutputLimit { limit }.into()),
         };
-        self.found.counts.push(failure.is_none().then_some(self.own.len() as u32));
-        if let Some(mut fields) = failure {
-            fields.message =
-                format!("it matches, but its hits are left out, and perhaps those of others: {}", fields.message);
-            self.found.failure.get_or_insert((subscription_id.to_owned(), fields));
-        } else {
-            self.found.numbers.extend(&self.own);
-            self.found.bytes = bytes;
+        self.found.counts.push(bytes.is_ok().then_some(self.own.len() as u32));
+        match bytes {
+            Ok(bytes) => {
+                self.found.numbers.extend(&self.own);
+                self.found.bytes = bytes;
+            }
+            Err(mut fields) => {
+                fields.message =
+                    format!("it matches, but its hits are left out, and perhaps those of others: {}", fields.message);
+                self.found.failure.get_or_insert((subscription_id.to_owned(), fields));
+            }
         }
         self.own.clear();
     }
@@ -94,9 +118,15 @@ impl Index {
         (matches, transformed): (&Matches, &[Transformed]),
         output_bytes: u64,
     ) -> DocumentHits {
-        let cost = Budget::new(self.cost_limit(), 0);
-        let finder = HitFinder::new(&self.searches);
-        let mut collector = Collector { finder, found: DocumentHits::default(), own: Vec::new(), cost, output_bytes };
+        let mut collector = Collector {
+            finder: HitFinder::new(&self.searches),
+            paths: NodePaths::new(document),
+            path_bytes: 0,
+            found: DocumentHits::default(),
+            own: Vec::new(),
+            cost: Budget::new(self.cost_limit(), 0),
+            output_bytes,
+        };
         for (number, ranges) in &matches.segments {
             let segment = &view.filters.segments[*number as usize].segment;
             let symbols = DocumentSymbols::new(document, segment.symbols());
@@ -114,8 +144,7 @@ impl Index {
                     let symbols = DocumentSymbols::new(document, symbols);
                     filters.iter().try_for_each(|filter| {
                         let constants: Vec<_> = filter.constants.iter().map(Constant::as_ref).collect();
-                        let query = Query { cells: &filter.cells, root: filter.cells.len() as u32 - 1 };
-                        collector.search(&mut Evaluator::new(document, &symbols, 0), query, &constants)
+                        collector.search(&mut Evaluator::new(document, &symbols, 0), filter.query(), &constants)
                     })
                 });
                 collector.end_match(&subscription.id, outcome);
@@ -123,10 +152,6 @@ impl Index {
         }
         let Collector { finder, mut found, .. } = collector;
         found.hits = finder.into_hits();
-        let mut paths = NodePaths::new(document);
-        for node in found.hits.iter().filter_map(|hit| hit.node) {
-            found.paths.entry(node).or_insert_with(|| paths.path(node));
-        }
         found
     }
 }

@@ -117,7 +117,7 @@ impl<'d> Evaluation<'_, 'd> {
         self.any_text(op, nodes.iter().copied(), text)
     }
 
-    fn any_text(&mut self, op: CompareOp, nodes: impl Iterator<Item = NodeRef>, text: &str) -> Truth {
+    pub(super) fn any_text(&mut self, op: CompareOp, nodes: impl Iterator<Item = NodeRef>, text: &str) -> Truth {
         for node in nodes {
             let value = self.string_of(node)?;
             let same_length = value.len() == text.len();

@@ -3,11 +3,12 @@
 //! The parts of a filter that have a search are walked without short cuts, so that every true alternative and every
 //! selected node gives its hits. What a part has found is taken back if the part, or the rest of its path, fails.
 
+use super::compare::compare_numbers;
 use super::value::NodeList;
 use super::{Context, EvaluateError, Evaluation, Evaluator, NodeRef};
 use crate::ir::cells::{Binder, ConstantRef, Expr, ExprId, Function, ListId, NONE, PathStart, Query, StepId, Type};
 use crate::library::search::HitFinder;
-use crate::library::{Failure, Item, Outcome, Sequence};
+use crate::library::{CompareOp, Failure, Item, Outcome, Sequence};
 use smallvec::SmallVec;
 
 struct Walk<'w, 'p> {
@@ -86,8 +87,38 @@ impl<'r, 'd> Evaluation<'r, 'd> {
             Expr::Path(..) | Expr::Filter(..) | Expr::Union(..) if run.type_of(expr) == Type::NodeSet => {
                 run.each_node(walk, expr, context, &|_, _, _| Ok(true))
             }
+            Expr::Compare(op, a, b) if run.are_set_and_value(a, b) => run.compared_nodes(walk, op, (a, b), context),
+            Expr::Compare(op, a, b) if run.are_set_and_value(b, a) => {
+                run.compared_nodes(walk, op.mirrored(), (b, a), context)
+            }
+            Expr::General(op @ (CompareOp::Equal | CompareOp::NotEqual), a, b)
+                if run.type_of(a) == Type::NodeSet && run.type_of(b) == Type::String =>
+            {
+                run.compared_nodes(walk, op, (a, b), context)
+            }
             _ => Ok(run.boolean(expr, context)? && run.operands(walk, expr, context).map(|()| true)?),
         })
+    }
+
+    fn are_set_and_value(&self, set: ExprId, value: ExprId) -> bool {
+        self.type_of(set) == Type::NodeSet && matches!(self.type_of(value), Type::String | Type::Number)
+    }
+
+    /// Whether some node passes a comparison with a string or a number. The hits are those on the way to such nodes.
+    fn compared_nodes(
+        &mut self,
+        walk: &mut Walk<'_, '_>,
+        op: CompareOp,
+        (set, value): (ExprId, ExprId),
+        context: Context,
+    ) -> Outcome<bool> {
+        self.value_hits(walk, value, context)?;
+        if self.type_of(value) == Type::String && matches!(op, CompareOp::Equal | CompareOp::NotEqual) {
+            let text = self.string(value, context)?;
+            return self.each_node(walk, set, context, &|run, _, node| run.any_text(op, std::iter::once(node), &text));
+        }
+        let number = self.number(value, context)?;
+        self.each_node(walk, set, context, &|run, _, node| Ok(compare_numbers(op, run.number_of(node)?, number)))
     }
 
     /// The hits that the value of an expression rests on.

@@ -135,7 +135,7 @@ pub(super) fn is_plain(text: &str) -> bool {
         let letters = word.strip_prefix('-').unwrap_or(word);
         let letters = letters.strip_suffix('*').unwrap_or(letters);
         letters.chars().all(|found| found.is_alphabetic() || found.is_ascii_digit() || found == '-')
-            && !matches!(word, "-" | "AROUND")
+            && !(word == "-" || word.eq_ignore_ascii_case("around"))
             && (matches!(word, "OR" | "AND" | "NOT") || is_only_a_word(letters))
     }) && !(text.contains("OR") && has_exclusion())
 }

@@ -15,7 +15,7 @@ from sardonyx.service.contracts.transports import ReaderLinks, TransportContext
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import with_labels
 from sardonyx.service.delivery.log import as_fields
-from sardonyx.service.delivery.passages import passage, search_for, spans
+from sardonyx.service.delivery.passages import passage, passage_of_hits, search_for, spans
 from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json, web_link
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
@@ -95,7 +95,7 @@ def item_of(
     searches = (search_for(hits),) if hits else searches
     matched = passage(plain(text), searches) if searches else ""
     if hits and not (matched or spans(plain(f"{title}\n{text}"), searches)):
-        matched = plain(hits[0].passage)
+        matched = passage_of_hits(hits)
     # More than is shown, so that the message says that it is shortened.
     text = excerpt(plain(text), 2 * TEXT_CHARACTERS, essential) if essential else text[: TEXT_CHARACTERS + 1]
     return Item(

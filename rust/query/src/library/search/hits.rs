@@ -167,7 +167,7 @@ impl<'p> HitFinder<'p> {
             }
             let document = environment.document;
             environment.meter.charge(u64::from(document.node(id).last.saturating_sub(id)))?;
-            environment.meter.charge_made(document.string_value(id).len())?;
+            environment.meter.charge_made(size_of::<SearchedText>() + document.string_value(id).len())?;
             self.nodes.insert(id, place);
             (Some(id), LocatedText::of_node(document, id))
         } else {
@@ -176,6 +176,7 @@ impl<'p> HitFinder<'p> {
             if let Some(known) = self.strings.get(&*text) {
                 return Ok(*known);
             }
+            environment.meter.charge_made(size_of::<SearchedText>())?;
             self.strings.insert((*text).into(), place);
             (None, LocatedText::of_html(&text))
         };
@@ -220,6 +221,7 @@ impl<'p> HitFinder<'p> {
         if let Some(known) = self.texts[text].hits.get(&term.written) {
             return Ok(*known);
         }
+        meter.charge_made(size_of::<(Arc<str>, Option<u32>)>())?;
         let spans = self.texts[text].located.spans(&term.pattern, meter)?;
         let hit = self.add(term, text, &spans, meter)?;
         self.texts[text].hits.insert(term.written.clone(), hit);
@@ -250,7 +252,7 @@ impl<'p> HitFinder<'p> {
         let Some(first) = spans.first() else { return Ok(None) };
         let SearchedText { node, located, .. } = &self.texts[text];
         let passage = Passage::of(located.text(), first.clone(), Passage::AROUND);
-        meter.charge_made(passage.text.len())?;
+        meter.charge_made(size_of::<Hit>() + passage.text.len())?;
         self.hits.push(Hit { term: term.written.clone(), node: *node, count: spans.len() as u32, passage });
         Ok(Some(self.hits.len() as u32 - 1))
     }

@@ -17,8 +17,8 @@ pub struct LocatedText {
     words: String,
     /// Where each word, part or run of symbols begins in `words`, and its bytes in `text`.
     places: Vec<(usize, Range<usize>)>,
-    /// A bit for the [`Beginning`] of each word and part.
-    beginnings: [u64; 128],
+    /// A bit for the [`Beginning`] of each word and part. Their number is a power of two, and follows the text's length.
+    beginnings: Box<[u64]>,
 }
 
 /// A hash of the first bytes of a word, by which most terms are known not to be in a text; none for a shorter term.
@@ -83,13 +83,14 @@ impl LocatedText {
                 places.push((at, offset + span.start - removed..offset + span.end - removed));
             });
         });
-        let mut beginnings = [0; 128];
+        let length = (words.len() / 4).next_power_of_two().min(128);
+        let mut beginnings = vec![0_u64; length].into_boxed_slice();
         let bytes = words.as_bytes();
         for start in memchr::memchr2_iter(b' ', PART as u8, bytes) {
             if let Beginning(Some(hash)) =
                 Beginning::of(bytes[start + 1..].iter().copied().filter(|byte| *byte != PART as u8))
             {
-                beginnings[usize::from(hash) / 64] |= 1 << (hash % 64);
+                beginnings[(usize::from(hash) / 64) & (length - 1)] |= 1 << (hash % 64);
             }
         }
         LocatedText { text: lines.replace(PART, ""), words, places, beginnings }
@@ -97,7 +98,8 @@ impl LocatedText {
 
     /// False if no term with this beginning occurs.
     pub(super) fn may_have(&self, Beginning(hash): Beginning) -> bool {
-        hash.is_none_or(|hash| self.beginnings[usize::from(hash) / 64] >> (hash % 64) & 1 == 1)
+        let mask = self.beginnings.len() - 1;
+        hash.is_none_or(|hash| self.beginnings[(usize::from(hash) / 64) & mask] >> (hash % 64) & 1 == 1)
     }
 
     /// The visible text.

@@ -132,7 +132,9 @@ pub(super) fn side<'p>(
 ) -> Outcome<Vec<Occurrence>> {
     let mut found = Vec::new();
     for (term, pattern) in patterns.enumerate() {
-        found.extend(occurrences(words, pattern, meter)?.into_iter().map(|span| Occurrence { term, span }));
+        let spans = occurrences(words, pattern, meter)?;
+        meter.charge_made(spans.len() * size_of::<Occurrence>())?;
+        found.extend(spans.into_iter().map(|span| Occurrence { term, span }));
     }
     found.sort_by_key(|occurrence| occurrence.span.start);
     Ok(found)

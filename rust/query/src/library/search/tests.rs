@@ -37,7 +37,7 @@ fn any_text_is_read_and_any_search_is_parsed_or_refused() {
 fn marked_words_are_those_that_are_searched() {
     let mut random = Random(4);
     for _ in 0..5000 {
-        let text = random.text("aZ1 -é\u{301}\u{ad}’東、삼ßø₂", 12);
+        let text = random.text("aZ1 -é\u{301}\u{ad}’東、삼ßø₂㎎™", 12);
         let mut marked = String::new();
         push_marked_words(&text, &mut marked, |_, _| {});
         assert_eq!(marked.trim(), searched_words(&text).trim(), "{text:?}");

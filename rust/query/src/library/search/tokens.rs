@@ -235,6 +235,11 @@ pub(super) fn push_marked_words(text: &str, found: &mut String, mut on_place: im
     }
 }
 
+/// Whether a sign is normalised to letters within a word, as `㎎` is in `5㎎`.
+fn stands_for_letters(sign: char) -> bool {
+    !sign.is_ascii() && !matches!(sign, '™' | '℠') && once(sign).nfkc().all(|normal| role(normal) == Role::Letter)
+}
+
 /// The bytes of the first word or part of a text, or of the first character that is none.
 fn piece_length(text: &str) -> usize {
     let ascii = text.bytes().take_while(u8::is_ascii_alphanumeric).count().max(1);
@@ -242,7 +247,11 @@ fn piece_length(text: &str) -> usize {
         return ascii;
     }
     // Digits above and below the line may belong to a word.
-    let is_letter = |letter: char| role(letter) == Role::Letter || letter.is_numeric() && role(letter) != Role::Alone;
+    let is_letter = |letter: char| match role(letter) {
+        Role::Letter => true,
+        Role::Separator => letter.is_numeric() || stands_for_letters(letter),
+        _ => false,
+    };
     let Some(first) = text.chars().next() else { return 0 };
     let mut has_sign = false;
     let mut goes_on = |next: char| {

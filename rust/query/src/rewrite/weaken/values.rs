@@ -4,6 +4,7 @@ use super::{Binding, Target, Truth, Weakener};
 use crate::ir::cells::{
     Binder, CompareOp, Constant, Expr, ExprId, Function, ListId, NONE, NumberType, PathStart, Step, Type,
 };
+use crate::library::search::upgrade;
 
 /// An expression of the result with the value that one of the source has wherever that does not fail.
 #[derive(Clone, Copy, Debug)]
@@ -169,6 +170,10 @@ impl Weakener<'_> {
         }
         let has_constants = matches!(function, Matches | Replace | ContainsWords | Search);
         if has_constants && given[1..].iter().any(|id| self.text_constant(*id).is_none()) {
+            return None;
+        }
+        // A site of the last release would read it differently.
+        if function == Search && upgrade::change(self.text_constant(given[1])?, given.len() > 2).is_some() {
             return None;
         }
         let arguments = given.iter().map(|id| self.same(*id)).collect::<Option<Vec<Same>>>()?;
