@@ -18,13 +18,14 @@ _FOLDERS = tuple(
     f"tests/{name}/"
     for name in ("conformance", "corpus", "hostile", "property", "routing", "simulation", "spark/joins")
 )
+_GENERATORS = re.compile(r"(?m)^from tests\.support\.(generators\b|oracles\.lookups import .*random_filter)")
 _VARIABLE = "SARDONYX_LIMITS__ALLOW_MISLEADING_QUERIES"
 _for_core = Limits.for_core
 
 
 @cache
 def _imports_generators(file: Path) -> bool:
-    return re.search(r"(?m)^from tests\.support\.generators\b", file.read_text(encoding="utf-8")) is not None
+    return _GENERATORS.search(file.read_text(encoding="utf-8")) is not None
 
 
 @pytest.hookimpl(wrapper=True)
