@@ -24,6 +24,7 @@ BENCHMARKS = {
     "rules": "the 1,785 business rules of EN 16931 as xpath3 filters, beside SaxonC running them as one stylesheet",
     "keywords": "100,000 subscriptions of words, patterns or dates on real feed items, against plain contains",
     "searches": "100,000 searches with groups of alternatives on whole real feeds, beside two plain words",
+    "percolator": "20,000 text searches on records of PubMed, with and without hits, beside Lucene Monitor",
     "searches_from_forms": "100,000 saved searches with optional fields, beside NumPy by hand and Event Ruler",
     "beside": "a million subscriptions; filters, transformations and joins beside lxml, mokaccino, Saxon and SQLite",
     "yfilter": "paths and predicates over NITF articles (Diao et al. 2003), beside lxml, Saxon and parsers",
@@ -106,6 +107,7 @@ _COMPARING = (
     "corpora",
     "events",
     "keywords",
+    "percolator",
     "beside",
     "registration",
     "sites",
@@ -116,7 +118,17 @@ _COMPARING = (
     "spark_column",
     "spark_files",
 )
-_SIZED = ("searches_from_forms", "esper", "stateful", "propagation", "fan_out", "storing", "counters", "growing")
+_SIZED = (
+    "percolator",
+    "searches_from_forms",
+    "esper",
+    "stateful",
+    "propagation",
+    "fan_out",
+    "storing",
+    "counters",
+    "growing",
+)
 
 
 def _figures(name: str, papers: bool, full: bool, against: str | None, size: int | None) -> Iterator[Figure]:

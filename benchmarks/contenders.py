@@ -11,15 +11,24 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import pyarrow as pa
 
 from benchmarks.measure import on_one_core, peak_bytes
 
-__all__ = ["Local", "Process", "interleaved_us", "require_same_answers", "sardonyx", "started"]
+__all__ = ["Contender", "Local", "Process", "interleaved_us", "require_same_answers", "sardonyx", "started"]
 
 _ROUND_SECONDS = 0.02
+
+
+class Contender(Protocol):
+    """A program that has answered each of its documents once, and can be timed on them."""
+
+    answers: Any
+
+    def cpu_seconds(self, passes: int) -> float:
+        """CPU time of so many passes over the documents."""
 
 
 class Local:
@@ -95,7 +104,7 @@ def sardonyx(
             yield process
 
 
-def require_same_answers(contenders: Mapping[str, Local | Process]) -> None:
+def require_same_answers(contenders: Mapping[str, Contender]) -> None:
     """Raise unless all agree with the first. A slow contender may have been given only the first documents."""
     (first, reference), *others = contenders.items()
     for name, other in others:
@@ -104,7 +113,7 @@ def require_same_answers(contenders: Mapping[str, Local | Process]) -> None:
                 raise AssertionError(f"document {number}: {name} finds {answer}, {first} {reference.answers[number]}")
 
 
-def interleaved_us(contenders: Mapping[str, Local | Process], rounds: int) -> dict[str, float]:
+def interleaved_us(contenders: Mapping[str, Contender], rounds: int) -> dict[str, float]:
     """Microseconds per document in each contender's best round. They alternate, so that load affects all alike."""
     passes = {name: math.ceil(_ROUND_SECONDS / each.cpu_seconds(1)) for name, each in contenders.items()}
     best = dict.fromkeys(contenders, math.inf)

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import gzip
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 import pyarrow as pa
+from lxml import etree
 
 from benchmarks import generated
 from benchmarks.schematron import Rules
@@ -21,6 +23,7 @@ __all__ = [
     "EN16931",
     "REAL_CORPORA",
     "alerts",
+    "citations",
     "corpus",
     "distinct_paths",
     "feed_files",
@@ -86,6 +89,15 @@ def nitf_documents() -> list[bytes]:
 def alerts() -> list[bytes]:
     """The VOEvent alerts, several hundred messages of about 4 KB."""
     return corpus("VOEvent")
+
+
+def citations(count: int) -> list[bytes]:
+    """The first `count` of 5,000 records of PubMed, each a `PubmedArticle` of about 14 KB."""
+    if is_generated():
+        return generated.citations(count)
+    with gzip.open(SHARED / "pubmed" / "pubmed21n1298-first-5000.xml.gz") as dump:
+        records = islice(etree.iterparse(dump, tag="PubmedArticle"), count)
+        return [etree.tostring(record, encoding="UTF-8", with_tail=False) for _, record in records]
 
 
 def feed_files() -> list[bytes]:

@@ -19,7 +19,7 @@ from lxml import etree
 from benchmarks.schematron import Assert, Rules
 from sardonyx.workloads import load
 
-__all__ = ["corpus", "invoices", "paths", "rules"]
+__all__ = ["citations", "corpus", "invoices", "paths", "rules"]
 
 _NEWS_DTD = Path(__file__).resolve().parents[1] / "tests" / "support" / "generators" / "news.dtd"
 _NEWS_DEPTH = 9
@@ -181,6 +181,18 @@ def _news_item(values: _Values, number: int) -> str:
     )
 
 
+def _citation(values: _Values, number: int) -> str:
+    paragraphs = "".join(f"<AbstractText>{values.words(90)}</AbstractText>" for _ in range(values.randint(1, 4)))
+    keywords = "".join(f"<Keyword>{values.words(2)}</Keyword>" for _ in range(values.randint(1, 6)))
+    references = "".join(f"<Reference><Citation>{values.words(20)}</Citation></Reference>" for _ in range(50))
+    return (
+        f"<PubmedArticle><MedlineCitation><PMID>{number}</PMID><Article>"
+        f"<Journal><Title>{values.words(3)}</Title></Journal><ArticleTitle>{values.words(14)}</ArticleTitle>"
+        f"<Abstract>{paragraphs}</Abstract></Article><KeywordList>{keywords}</KeywordList></MedlineCitation>"
+        f"<PubmedData><ReferenceList>{references}</ReferenceList></PubmedData></PubmedArticle>"
+    )
+
+
 _Writer = Callable[[_Values, int], str]
 _CORPORA: dict[str, tuple[_Writer, int]] = {
     "VOEvent": (_alert, 750),
@@ -206,6 +218,11 @@ def corpus(name: str) -> list[bytes]:
         # The benchmark `spark_fields` reads `body/@dir`, which the small DTD lacks.
         return [article.replace(b' lang="', b' dir="') for article in articles]
     return _documents(*_CORPORA[name])
+
+
+def citations(count: int) -> list[bytes]:
+    """Records of PubMed."""
+    return _documents(_citation, count)
 
 
 def paths(count: int, distinct: bool) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
 import pyarrow as pa
@@ -26,7 +27,7 @@ def _register(subscriptions: pa.Table) -> None:
 def main(folder: Path, method: str) -> None:
     """Match the documents in `folder` against its subscriptions, with `match_batch`, `match` or `publish`.
 
-    With `register_many`, only register the subscriptions.
+    With `hits`, call `match_batch` and ask for hits. With `register_many`, only register the subscriptions.
     """
     subscriptions = pa.ipc.open_file(folder / "subscriptions").read_all()
     if method == "register_many":
@@ -39,11 +40,11 @@ def main(folder: Path, method: str) -> None:
     payloads = pa.ipc.open_file(folder / "documents").read_all()["payload"]
     documents = payloads.to_pylist()
     print(json.dumps([[int(each) for each in broker.match(document)] for document in documents]), flush=True)
-    call = getattr(broker, method)
+    call = partial(broker.match_batch, hits=True) if method == "hits" else getattr(broker, method)
     for line in sys.stdin:
         began = time.thread_time()
         for _ in range(int(line)):
-            if method == "match_batch":
+            if method in ("match_batch", "hits"):
                 call(payloads, threads=1)
             else:
                 for document in documents:

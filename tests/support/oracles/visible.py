@@ -5,12 +5,13 @@ import unicodedata
 
 from lxml import etree
 
-_INLINE = re.compile(
+INLINE = re.compile(
     "a|abbr|acronym|b|bdi|bdo|big|cite|code|data|del|dfn|em|font|i|ins|kbd|label|mark|nobr|ruby|s|samp|small|span|"
     "strike|strong|sub|sup|time|tt|u|var|wbr"
 )
-_LETTERS = str.maketrans({"æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ħ": "h", "ı": "i", "\u02bc": " "})
-_ADDRESS = re.compile(
+LETTERS = str.maketrans({"æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ħ": "h", "ı": "i", "\u02bc": " "})
+SEPARATOR = re.compile("[™℠\u200b⁰¹⁴-⁹]|(?<!m)[²³]")
+ADDRESS = re.compile(
     r"(?<![a-z0-9])([a-z0-9]+://|www\.[a-z0-9]|(mailto|urn):\S|tag:\S*,)[^\s<>\"‘’“”…–—«»]*", re.IGNORECASE
 )
 
@@ -21,7 +22,7 @@ def text(html: str) -> str:
     parts = []
     for event, node in etree.iterwalk(root, events=("start", "end", "comment", "pi")):
         is_element = event in ("start", "end")
-        parts.append(" " if is_element and not _INLINE.fullmatch(node.tag) else "")
+        parts.append(" " if is_element and not INLINE.fullmatch(node.tag) else "")
         if event != "start":
             parts.append(node.tail or "")
         elif node.tag not in ("script", "style", "iframe"):
@@ -31,7 +32,7 @@ def text(html: str) -> str:
 
 def words(html: str) -> set[str]:
     """The words of HTML in lower case, without accents and addresses."""
-    seen = re.sub("[™℠\u200b⁰¹⁴-⁹]|(?<!m)[²³]", " ", _ADDRESS.sub(" ", text(html)))
-    letters = unicodedata.normalize("NFKD", seen).casefold().translate(_LETTERS)
+    seen = SEPARATOR.sub(" ", ADDRESS.sub(" ", text(html)))
+    letters = unicodedata.normalize("NFKD", seen).casefold().translate(LETTERS)
     plain = "".join(one for one in letters if unicodedata.category(one) not in ("Mn", "Me", "Cf"))
     return set(re.findall(r"[^\W_]+", plain))

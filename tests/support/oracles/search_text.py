@@ -1,0 +1,150 @@
+"""The words that a search sees in an element, and where a term occurs among them. It shares no code with Sardonyx."""
+
+from __future__ import annotations
+
+import html
+import re
+import unicodedata
+from collections.abc import Iterator, Sequence
+from functools import cache
+from itertools import pairwise
+from typing import NamedTuple
+
+from lxml import etree
+
+from tests.support.oracles import visible
+
+_PARAGRAPHS = ("p", "div", "li")
+_BREAK = "\n"
+_IDEOGRAPHS = "\u3400-\u9fff"
+_WORD = re.compile(rf"([{_IDEOGRAPHS}]|[^\W_{_IDEOGRAPHS}]+)([+#]*)")
+_WORD_OF_TERM = re.compile(r"([^\W_]+(?:(?<!\d)\?+(?!\d)[^\W_]+)*)(?:(\*|[+#]++)(?![^\W_]))?")
+_ENTITY = re.compile(r"&#?\w+;")
+
+
+@cache
+def _folded(character: str) -> str:
+    letters = unicodedata.normalize("NFKD", character).casefold().translate(visible.LETTERS)
+    return "".join(one for one in letters if unicodedata.category(one) not in ("Mn", "Me", "Cf"))
+
+
+def _fold(text: str) -> tuple[str, Sequence[int]]:
+    """The text without case, accents and addresses, and the offset in `text` of each character and of the end."""
+    text = visible.SEPARATOR.sub(" ", visible.ADDRESS.sub(lambda address: " " * len(address[0]), text))
+    if text.isascii():
+        return text.lower(), range(len(text) + 1)
+    pieces = list(map(_folded, text))
+    return "".join(pieces), [*(at for at, piece in enumerate(pieces) for _ in piece), len(text)]
+
+
+class Word(NamedTuple):
+    """A word, or a part of one."""
+
+    letters: str
+    symbols: str
+    """The run of `+` and `#` directly after it."""
+    number: int
+    """Its place in the block. The parts of a word have the word's number."""
+    start: int
+    end: int
+
+
+class Occurrence(NamedTuple):
+    """Where a term stands: its offsets in the visible text, and the numbers of its block and its outer words."""
+
+    start: int
+    end: int
+    block: int
+    first_word: int
+    last_word: int
+
+    def is_near(self, other: Occurrence, distance: int) -> bool:
+        earlier, later = sorted((self, other))
+        between = later.first_word - earlier.last_word - 1
+        return self.block == other.block and earlier.end <= later.start and between <= distance
+
+
+class _Pattern(NamedTuple):
+    beginning: str
+    letters: re.Pattern[str]
+    symbols: str
+
+    def accepts(self, word: Word) -> bool:
+        return bool(self.letters.fullmatch(word.letters)) and self.symbols in ("", word.symbols)
+
+
+@cache
+def _patterns(term: str) -> list[_Pattern]:
+    return [
+        _Pattern(letters.partition("?")[0], re.compile(letters.replace("?", ".") + ".*" * (end == "*")), end.strip("*"))
+        for letters, end in _WORD_OF_TERM.findall(_fold(term)[0])
+    ]
+
+
+class Text:
+    """What a reader sees of an element."""
+
+    def __init__(self, element: etree._Element) -> None:
+        self.path = element.getroottree().getpath(element)
+        self.visible = ""
+        self._edges: set[int] = set()
+        """The offsets at which a superscript or subscript with a letter begins or ends."""
+        self._read(element, is_running=False)
+        self._folded, origins = _fold(self.visible)
+        self.blocks: list[list[Word]] = [
+            [
+                Word(found[1], found[2], number, origins[found.start()], origins[found.end(1)])
+                for number, found in enumerate(_WORD.finditer(self._folded, *block.span()))
+            ]
+            for block in re.finditer(f"[^{_BREAK}]+", self._folded)
+        ]
+        self.blocks_by_parts = self.blocks
+        if self._edges:
+            self.blocks_by_parts = [[part for word in block for part in self._parts(word)] for block in self.blocks]
+
+    def _add(self, text: str | None) -> None:
+        if text and "</" in text:
+            self._read(etree.fromstring(f"<span>{text}</span>"), is_running=True)
+        elif text:
+            self.visible += re.sub(r"\s", " ", _ENTITY.sub(lambda entity: html.unescape(entity[0]), text))
+
+    def _read(self, element: etree._Element, is_running: bool) -> None:
+        is_running = is_running or any(text.strip() for text in element.xpath("text()"))
+        self._add(element.text)
+        for child in element:
+            name = etree.QName(child).localname
+            is_inline = bool(visible.INLINE.fullmatch(name))
+            boundary = _BREAK if name in _PARAGRAPHS or not is_running else "" if is_inline else " "
+            self.visible += boundary
+            start = len(self.visible)
+            self._read(child, is_inline or name in _PARAGRAPHS)
+            if name in ("sup", "sub") and any(map(str.isalpha, self.visible[start:])):
+                self._edges |= {start, len(self.visible)}
+            self.visible += boundary
+            self._add(child.tail)
+
+    def _parts(self, word: Word) -> Iterator[Word]:
+        cuts = sorted(edge for edge in self._edges if word.start < edge < word.end)
+        if not cuts:
+            yield word
+            return
+        for start, end in pairwise([word.start, *cuts, word.end]):
+            letters = "".join(map(_folded, self.visible[start:end]))
+            yield Word(letters, word.symbols if end == word.end else "", word.number, start, end)
+
+    def occurrences(self, term: str) -> set[Occurrence]:
+        """Where a word or phrase stands, with all words read whole, or all by their parts."""
+        patterns = _patterns(term)
+        if not all(pattern.beginning in self._folded for pattern in patterns):
+            return set()
+        found = set()
+        for reading in (self.blocks, self.blocks_by_parts) if self._edges else (self.blocks,):
+            for block, words in enumerate(reading):
+                for at in range(len(words) - len(patterns) + 1):
+                    if not words[at].letters.startswith(patterns[0].beginning):
+                        continue
+                    run = words[at : at + len(patterns)]
+                    if all(map(_Pattern.accepts, patterns, run, strict=True)):
+                        end = run[-1].end + len(patterns[-1].symbols)
+                        found.add(Occurrence(run[0].start, end, block, run[0].number, run[-1].number))
+        return found
