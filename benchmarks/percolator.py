@@ -38,8 +38,8 @@ _HIGHLIGHTS = "Lucene with highlights"
 _CONFIGURATIONS = {
     _LUCENE_ALL: (Configuration(passes=0, decomposes=False, highlights=False, batch=_RECORDS), _RECORDS),
     _LUCENE_BATCHES: (Configuration(passes=0, decomposes=False, highlights=False, batch=1_000), 1_000),
-    _LUCENE_SINGLY: (Configuration(passes=8, decomposes=False, highlights=False, batch=1), _SINGLE_RECORDS),
-    _HIGHLIGHTS: (Configuration(passes=8, decomposes=False, highlights=True, batch=1), _SINGLE_RECORDS),
+    _LUCENE_SINGLY: (Configuration(passes=8, decomposes=True, highlights=False, batch=1), _SINGLE_RECORDS),
+    _HIGHLIGHTS: (Configuration(passes=8, decomposes=True, highlights=True, batch=1), _SINGLE_RECORDS),
 }
 """The fastest configuration for each case, and the most records that it gets. benchmarks/README.md has the others."""
 

@@ -19,6 +19,8 @@ _BREAK = "\n"
 _IDEOGRAPHS = "\u3400-\u9fff"
 _WORD = re.compile(rf"([{_IDEOGRAPHS}]|[^\W_{_IDEOGRAPHS}]+)([+#]*)")
 _WORD_OF_TERM = re.compile(r"([^\W_]+(?:(?<!\d)\?+(?!\d)[^\W_]+)*)(?:(\*|[+#]++)(?![^\W_]))?")
+_NO_UNIT = re.compile(r"m[²³](?=\w)|[A-Z]m[²³]")
+"""Here the superscript separates words, unlike that of `km²`."""
 _ENTITY = re.compile(r"&#?\w+;")
 
 
@@ -29,8 +31,12 @@ def _folded(character: str) -> str:
 
 
 def _fold(text: str) -> tuple[str, Sequence[int]]:
-    """The text without case, accents and addresses, and the offset in `text` of each character and of the end."""
-    text = visible.SEPARATOR.sub(" ", visible.ADDRESS.sub(lambda address: " " * len(address[0]), text))
+    """The text without case, accents and addresses, and the offset in `text` of each character and of the end.
+
+    No phrase spans an address.
+    """
+    text = visible.ADDRESS.sub(lambda address: _BREAK * len(address[0]), text)
+    text = visible.SEPARATOR.sub(" ", _NO_UNIT.sub(lambda found: found[0][:-1] + " ", text))
     if text.isascii():
         return text.lower(), range(len(text) + 1)
     pieces = list(map(_folded, text))
