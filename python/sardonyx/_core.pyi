@@ -63,7 +63,10 @@ __all__ = [
     "query_summary",
     "release_memory",
     "restore_lookups",
+    "search_by_field",
+    "search_change",
     "search_habit",
+    "search_passage",
     "search_spans",
     "searches",
     "selected_parts",
@@ -137,17 +140,29 @@ def start_tags(page: str, names: Sequence[str]) -> list[tuple[str, dict[str, str
 def tag_attributes(tag: str) -> dict[str, str]:
     """The attributes in a tag by their names in lower case. Only references that end in `;` are replaced."""
 
-def searches(table: Any) -> list[str]:
-    """The search of each `sx:search` call in these subscriptions, written as with the option `prefixes`.
+def searches(table: Any) -> list[tuple[str, bool]]:
+    """The search of each `sx:search` call in these subscriptions, and whether the call has an option.
 
     Subscriptions that would be refused have none.
     """
 
+def search_by_field(search: str, fields: list[str]) -> tuple[str, Any]:
+    """A search as a tree: `and`, `or` or `not` with operands, or `search` with a field's place and a search in it.
+
+    Raises `ValueError` if it is malformed or ambiguous.
+    """
+
+def search_change(search: str, has_option: bool) -> str | None:
+    """How a search that a release up to 0.7.0 has stored has changed its meaning, if it has."""
+
 def search_habit(search: str) -> tuple[str, str] | None:
     """How a search follows a habit of other search boxes, as a predicate, and the search that was probably meant."""
 
+def search_passage(text: str, start: int, end: int) -> str:
+    """The passage that a hit would have for a slice of a plain text."""
+
 def search_spans(text: str, search: str) -> list[tuple[int, int]]:
-    """The slices of a `visible_text` that are wanted terms of a search, ascending; `ValueError` if malformed."""
+    """The slices of a plain text that are wanted terms of a search, ascending; `ValueError` if malformed."""
 
 def release_memory() -> None:
     """Return to the operating system what the allocator keeps of freed memory."""
@@ -249,7 +264,12 @@ class Index:
         """Number of live subscriptions."""
     def __contains__(self, key: str, /) -> bool: ...
     def register(
-        self, table: Any, stored: bool = False, keep_state: bool = False, postpone_merges: bool = False
+        self,
+        table: Any,
+        stored: bool = False,
+        keep_state: bool = False,
+        postpone_merges: bool = False,
+        refuses: str | None = None,
     ) -> list[tuple[int, str | None, ErrorFields]]:
         """Register a batch as one generation; an id already there is replaced.
 
@@ -260,7 +280,8 @@ class Index:
         `notify_empty` (bool; for transformations). Returns the
         refused rows as (row, subscription_id, error fields), among them those without id or query; the others are
         registered. Of several rows with one id the last wins, in whichever language. With `keep_state`, a join that
-        replaces a join of the same `join_meaning` keeps that join's state.
+        replaces a join of the same `join_meaning` keeps that join's state. `refuses` is a `registering.Refuses`;
+        it has no effect with `stored`, or with the limit `allow_misleading_queries`.
         """
     def register_one(
         self,
@@ -273,6 +294,7 @@ class Index:
         notify_empty: bool = False,
         warnings: list[tuple[bool, str]] | None = None,
         keep_state: bool = False,
+        refuses: str | None = None,
     ) -> ErrorFields | None:
         """Register one subscription, its fields as in the columns of `register`; the error fields if it is refused.
 
@@ -390,8 +412,11 @@ class Index:
         fields: FieldReader | None = None,
         size_limit: int | None = None,
         checker: ConversionChecker | None = None,
+        hits: bool = False,
     ) -> tuple[Any, ...]:
         """Match an Arrow array of binary or string documents, with the subscriptions of a view or of this moment.
+
+        With `hits`, the table of matches has that column.
 
         Returns two Arrow record batches (capsule interface). Matches: `document` (uint32, row), `subscription_id`
         (dictionary<uint32, string>), ordered by row; with any transformation registered also `result`

@@ -4,6 +4,7 @@ mod batch;
 pub(crate) mod conversion_errors;
 mod explanations;
 mod first_nodes;
+mod hits;
 mod matching;
 pub(crate) mod parts;
 mod relative_paths;
@@ -38,6 +39,7 @@ use sardonyx_index::matcher::SizeLimit;
 use sardonyx_index::population::Merging;
 use sardonyx_index::segment::mmap::Access;
 use sardonyx_query::ir::alternatives;
+use sardonyx_query::library::search::ParsedSearches;
 use sardonyx_query::lint::misleading::Usage;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_transform::segment::{CompileOptions, Strategy};
@@ -60,6 +62,7 @@ pub(crate) struct Index {
     parsers: Parsers,
     first_nodes: FirstNodes,
     relative_paths: RelativePathWatch,
+    searches: ParsedSearches,
     origin: Option<Origin>,
     documents: AtomicU64,
 }
@@ -117,6 +120,7 @@ impl Index {
             parsers,
             first_nodes: FirstNodes::default(),
             relative_paths: RelativePathWatch::default(),
+            searches: ParsedSearches::default(),
             origin,
             documents: AtomicU64::new(0),
         }
@@ -269,7 +273,7 @@ impl Index {
         self.subscriptions.view().contains(subscription_id)
     }
 
-    #[pyo3(signature = (table, stored=false, keep_state=false, postpone_merges=false))]
+    #[pyo3(signature = (table, stored=false, keep_state=false, postpone_merges=false, refuses=None))]
     fn register<'py>(
         &self,
         py: Python<'py>,
@@ -277,14 +281,17 @@ impl Index {
         stored: bool,
         keep_state: bool,
         postpone_merges: bool,
+        refuses: Option<&str>,
     ) -> PyResult<Bound<'py, PyList>> {
+        let admission = registration::admission(stored, refuses.filter(|_| !self.limits.allows_misleading_queries))?;
         let Batches(batches) = table;
         let merging = if postpone_merges { Merging::Postponed } else { Merging::AsDue };
         let refused = work(py, || {
             let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
             let mut limits = self.limits.query;
             limits.is_stored = stored;
-            let refused = registration::register(&self.subscriptions, &columns, limits, keep_state, merging)?;
+            let refused =
+                registration::register(&self.subscriptions, &columns, limits, admission, keep_state, merging)?;
             if columns.iter().map(|columns| columns.ids.len()).sum::<usize>() >= LARGE_BATCH {
                 memory::give_back();
             }
@@ -299,7 +306,7 @@ impl Index {
 
     #[pyo3(signature = (
         subscription_id, query, namespaces=None, ignore_namespaces=false, stream=None, language=None, notify_empty=false,
-        warnings=None, keep_state=false
+        warnings=None, keep_state=false, refuses=None
     ))]
     #[allow(clippy::too_many_arguments)] // the fields of a subscription
     fn register_one<'py>(
@@ -314,7 +321,9 @@ impl Index {
         notify_empty: bool,
         warnings: Option<&Bound<'py, PyList>>,
         keep_state: bool,
+        refuses: Option<&str>,
     ) -> PyResult<Option<Bound<'py, PyDict>>> {
+        let admission = registration::admission(false, refuses.filter(|_| !self.limits.allows_misleading_queries))?;
         let row = One { subscription_id, query, namespaces, ignore_namespaces, stream, language, notify_empty };
         let warns = warnings.is_some();
         let (refused, found) = work(py, || {
@@ -322,6 +331,7 @@ impl Index {
                 &self.subscriptions,
                 &[Columns::one(&row)],
                 self.limits.query,
+                admission,
                 keep_state,
                 Merging::AsDue,
             )?;
@@ -587,7 +597,7 @@ impl Index {
 
     #[pyo3(signature = (
         payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None,
-        trees=None, fields=None, size_limit=None, checker=None
+        trees=None, fields=None, size_limit=None, checker=None, hits=false
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn match_batch<'py>(
@@ -605,8 +615,9 @@ impl Index {
         fields: Option<&FieldReader>,
         size_limit: Option<usize>,
         checker: Option<&conversion_errors::ConversionChecker>,
+        hits: bool,
     ) -> PyResult<Bound<'py, PyTuple>> {
-        let also = Also { routing, fields, checker, joins: None };
+        let also = Also { routing, fields, checker, joins: None, hits };
         let matcher = Matcher::named(matcher)?;
         let batch = Batch::new(payloads, streams, arrivals_us, trees);
         let size_limit = size_limit.map(SizeLimit::new);
