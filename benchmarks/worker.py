@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import sys
 import time
-from functools import partial
 from pathlib import Path
 
 import pyarrow as pa
@@ -27,24 +26,28 @@ def _register(subscriptions: pa.Table) -> None:
 def main(folder: Path, method: str) -> None:
     """Match the documents in `folder` against its subscriptions, with `match_batch`, `match` or `publish`.
 
-    With `hits`, call `match_batch` and ask for hits. With `register_many`, only register the subscriptions.
+    With `hits`, call `match_batch` of a broker that gives hits. With `register_many`, only register the subscriptions.
     """
     subscriptions = pa.ipc.open_file(folder / "subscriptions").read_all()
     if method == "register_many":
         _register(subscriptions)
         return
-    broker = Broker()
+    if method == "hits":
+        broker = Broker(hits=True)
+        method = "match_batch"
+    else:
+        broker = Broker()
     report = broker.register_many(subscriptions)
     assert not report.refused, report.refused[0]
     broker.compact()
     payloads = pa.ipc.open_file(folder / "documents").read_all()["payload"]
     documents = payloads.to_pylist()
     print(json.dumps([[int(each) for each in broker.match(document)] for document in documents]), flush=True)
-    call = partial(broker.match_batch, hits=True) if method == "hits" else getattr(broker, method)
+    call = getattr(broker, method)
     for line in sys.stdin:
         began = time.thread_time()
         for _ in range(int(line)):
-            if method in ("match_batch", "hits"):
+            if method == "match_batch":
                 call(payloads, threads=1)
             else:
                 for document in documents:

@@ -58,8 +58,8 @@ def alerts(records: Sequence[Record], chance: Random, count: int) -> Iterator[Al
             yield Alert(search, text, f"/PubmedArticle[sx:search({_DEFAULT_NODES}, '{text}'{option})]")
 
 
-def registered(population: Sequence[Alert], matcher: str) -> Broker:
-    broker = Broker(BrokerSettings(matcher=matcher))
+def registered(population: Sequence[Alert], matcher: str, hits: bool = False) -> Broker:
+    broker = Broker(BrokerSettings(matcher=matcher), hits=hits)
     assert not broker.register_many((str(number), alert.query) for number, alert in enumerate(population)).refused
     return broker
 
@@ -102,10 +102,10 @@ def test_matches_and_hits_are_those_of_the_model(count, draw):
         expected = [[record.hits(alert.search) for alert in population] for record in records]
         assert 0.05 < sum(hits is not None for row in expected for hits in row) / len(records) / SEARCHES < 0.8
         for matcher in MATCHERS:
-            broker = registered(population, matcher)
-            plain = broker.match_batch([record.payload for record in records]).ids()
+            broker = registered(population, matcher, hits=True)
+            plain = registered(population, matcher).match_batch([record.payload for record in records]).ids()
             for record, ids, row in zip(records, plain, expected, strict=True):
-                notified = {each.subscription_id: each.hits for each in broker.publish(record.payload, hits=True)}
+                notified = {each.subscription_id: each.hits for each in broker.publish(record.payload)}
                 assert sorted(notified) == sorted(ids)
                 for number, (alert, hits) in enumerate(zip(population, row, strict=True)):
                     try:

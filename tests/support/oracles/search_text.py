@@ -19,7 +19,7 @@ _BREAK = "\n"
 _IDEOGRAPHS = "\u3400-\u9fff"
 _WORD = re.compile(rf"([{_IDEOGRAPHS}]|[^\W_{_IDEOGRAPHS}]+)([+#]*)")
 _WORD_OF_TERM = re.compile(r"([^\W_]+(?:(?<!\d)\?+(?!\d)[^\W_]+)*)(?:(\*|[+#]++)(?![^\W_]))?")
-_NO_UNIT = re.compile(r"m[²³](?=\w)|[A-Z]m[²³]")
+_NO_UNIT = re.compile(r"[A-Z]m[²³]")
 """Here the superscript separates words, unlike that of `km²`."""
 _ENTITY = re.compile(r"&#?\w+;")
 
