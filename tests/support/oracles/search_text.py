@@ -139,18 +139,29 @@ class Text:
             yield Word(letters, word.symbols if end == word.end else "", word.number, start, end)
 
     def occurrences(self, term: str) -> set[Occurrence]:
-        """Where a word or phrase stands, with all words read whole, or all by their parts."""
+        """Where a word or phrase stands. Without wildcards and symbols, it reads all words whole or all by parts."""
         patterns = _patterns(term)
         if not all(pattern.beginning in self._folded for pattern in patterns):
             return set()
-        found = set()
-        for reading in (self.blocks, self.blocks_by_parts) if self._edges else (self.blocks,):
-            for block, words in enumerate(reading):
-                for at in range(len(words) - len(patterns) + 1):
-                    if not words[at].letters.startswith(patterns[0].beginning):
-                        continue
-                    run = words[at : at + len(patterns)]
-                    if all(map(_Pattern.accepts, patterns, run, strict=True)):
-                        end = run[-1].end + len(patterns[-1].symbols)
-                        found.add(Occurrence(run[0].start, end, block, run[0].number, run[-1].number))
-        return found
+        readings = [self.blocks_by_parts, self.blocks] if self._edges else [self.blocks]
+        may_mix = any("." in pattern.letters.pattern or pattern.symbols for pattern in patterns)
+        return {
+            Occurrence(run[0].start, run[-1].end + len(patterns[-1].symbols), block, run[0].number, run[-1].number)
+            for allowed in ([readings] if may_mix else [[reading] for reading in readings])
+            for block, spellings in enumerate(zip(*allowed, strict=True))
+            for run in _runs(patterns, spellings)
+        }
+
+
+def _runs(patterns: Sequence[_Pattern], spellings: Sequence[list[Word]]) -> list[list[Word]]:
+    """The words in a row that satisfy the patterns. Each word may be of any spelling of a block, the finest first."""
+    first, *others = patterns
+    runs = [[word] for words in spellings for word in words if first.accepts(word)]
+    for pattern in others:
+        runs = [[*run, word] for run in runs for word in _following(run[-1], spellings) if pattern.accepts(word)]
+    return runs
+
+
+def _following(word: Word, spellings: Sequence[list[Word]]) -> list[Word]:
+    start = next((later.start for later in spellings[0] if later.start >= word.end), None)
+    return [later for words in spellings for later in words if later.start == start]
