@@ -26,13 +26,17 @@ def _register(subscriptions: pa.Table) -> None:
 def main(folder: Path, method: str) -> None:
     """Match the documents in `folder` against its subscriptions, with `match_batch`, `match` or `publish`.
 
-    With `register_many`, only register the subscriptions.
+    With `hits`, call `match_batch` of a broker that gives hits. With `register_many`, only register the subscriptions.
     """
     subscriptions = pa.ipc.open_file(folder / "subscriptions").read_all()
     if method == "register_many":
         _register(subscriptions)
         return
-    broker = Broker()
+    if method == "hits":
+        broker = Broker(hits=True)
+        method = "match_batch"
+    else:
+        broker = Broker()
     report = broker.register_many(subscriptions)
     assert not report.refused, report.refused[0]
     broker.compact()
