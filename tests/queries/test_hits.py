@@ -27,6 +27,7 @@ S = "sx:search"
         (f"//i[{S}(d, 'cat -(dog fox)')]", [(D1, "cat", 2)]),
         (f"//i[{S}(d, 'dog NEAR/0 ca*')]", [(D1, "ca*", 1), (D1, "dog", 1)]),
         (f"//i[{S}(d, 'dog NEAR/0 cat OR cat')]", [(D1, "cat", 2), (D1, "dog", 1)]),
+        (f"//i[{S}(d, 'cat NEAR/0 dog OR cat NEAR/0 \"and\"')]", [(D1, "and", 1), (D1, "cat", 2), (D1, "dog", 1)]),
         (f"//i[{S}(t, 'cat') and @k = 2 or {S}(d, 'owl')]", [(D2, "owl", 1)]),
         (f"//i[{S}(*, 'dog')][@k = 2]", [(T2, "dog", 1)]),
         (f"//i[{S}(*, 'dog')]/x", [(T2, "dog", 1)]),

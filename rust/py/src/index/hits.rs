@@ -86,7 +86,6 @@ impl Collector<'_> {
     }
 
     fn end_match(&mut self, subscription_id: &str, outcome: Result<(), EvaluateError>) {
-        self.finder.arrange(&mut self.own);
         let limit = self.output_bytes;
         let bytes: Result<u64, Fields> = match outcome {
             Err(error) => Err(Fields::from(error)),
@@ -175,7 +174,7 @@ impl HitColumn {
     pub(super) fn add(&mut self, found: DocumentHits) {
         let mut known = vec![None; found.hits.len()];
         for number in found.numbers {
-            let Hit { term, node, count, passage } = &found.hits[number as usize];
+            let Hit { term, node, spans, passage, .. } = &found.hits[number as usize];
             let (key, numbers) = *known[number as usize].get_or_insert_with(|| {
                 self.terms.append_value(term);
                 self.nodes.append_value(node.map_or("", |node| &found.paths[&node]));
@@ -183,7 +182,7 @@ impl HitColumn {
                 self.distinct += 1;
                 let [start, end] =
                     [passage.span.start, passage.span.end].map(|at| passage.text[..at].chars().count() as i32);
-                (self.distinct - 1, [*count as i32, start, end])
+                (self.distinct - 1, [spans.len() as i32, start, end])
             });
             self.keys.push(key);
             self.node_keys.append_option(node.map(|_| key));

@@ -16,9 +16,6 @@ const VALUES_SHOWN: usize = 5;
 /// Characters shown of one value.
 const VALUE_CHARACTERS: usize = 40;
 
-/// Bytes shown of a predicate in the reason of its path.
-const PREDICATE_BYTES: usize = 200;
-
 /// Said of what is left when the budget of an explanation is spent.
 const NOT_EVALUATED: &str = "not evaluated: the explanation would cost more than `limits.cost_limit`";
 
@@ -319,12 +316,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
                 let kept = self.step_nodes(&nodes, step, index + 1)?;
                 let reason = self.predicate(predicate, &found, &kept, depth + 2);
                 if kept.is_empty() {
-                    let end = text.floor_char_boundary(PREDICATE_BYTES);
-                    failure = Some(format!(
-                        "predicate {}{} is {reason}",
-                        &text[..end],
-                        if end < text.len() { "…]" } else { "" }
-                    ));
+                    failure = Some(format!("predicate {text} is {reason}"));
                 }
                 self.end(place, (kept.clone(), reason));
                 found = kept;

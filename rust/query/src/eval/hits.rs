@@ -28,7 +28,7 @@ impl Walk<'_, '_> {
 type Rest<'f, 'r, 'd> = &'f dyn Fn(&mut Evaluation<'r, 'd>, &mut Walk<'_, '_>, NodeRef) -> Outcome<bool>;
 
 impl<'d> Evaluator<'d> {
-    /// Appends the numbers of the hits that make a filter true to `found`; none if it is not true.
+    /// Adds the numbers of the hits that make a filter true to `found`, which is then ordered by node and term.
     ///
     /// # Errors
     /// If it costs more than the limit.
@@ -49,10 +49,12 @@ impl<'d> Evaluator<'d> {
             has_search.push(is_found);
         }
         let mut walk = Walk { finder, found, has_search };
-        self.lenient(query, constants, |run| match walk.searches(query.root) {
-            true => run.witness(&mut walk, query.root, Context::of(NodeRef::ROOT)),
-            false => Ok(false),
-        })?;
+        if walk.searches(query.root) {
+            self.lenient(query, constants, |run| {
+                run.witness(&mut walk, query.root, Context::of(NodeRef::ROOT))?;
+                walk.finder.arrange(walk.found, &mut run.evaluator.meter)
+            })?;
+        }
         Ok(())
     }
 }

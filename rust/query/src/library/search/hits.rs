@@ -19,10 +19,12 @@ pub struct Hit {
     pub term: Arc<str>,
     /// None if a string was searched.
     pub node: Option<NodeId>,
-    /// How often the text has the term.
-    pub count: u32,
-    /// Around its first occurrence.
+    /// The bytes of its occurrences in the visible text, ascending.
+    pub spans: Vec<Range<usize>>,
+    /// Around the first of them.
     pub passage: Passage,
+    /// The place of the text among those of the [`HitFinder`].
+    text: usize,
 }
 
 #[derive(Debug)]
@@ -133,14 +135,36 @@ impl<'p> HitFinder<'p> {
         self.hits
     }
 
-    /// Orders some numbers by node and term, and leaves one for each pair of these.
-    pub fn arrange(&self, numbers: &mut Vec<u32>) {
-        let key = |number: &u32| {
-            let hit = &self.hits[*number as usize];
-            (hit.node, &*hit.term, std::cmp::Reverse(hit.count))
-        };
-        numbers.sort_unstable_by(|a, b| key(a).cmp(&key(b)).then(a.cmp(b)));
-        numbers.dedup_by(|a, b| a == b || (key(a).0.is_some() && key(a).0 == key(b).0 && key(a).1 == key(b).1));
+    /// Orders some numbers by node and term. The hits of one term in one text, as in several `NEAR`s, become one.
+    pub(crate) fn arrange(&mut self, numbers: &mut Vec<u32>, meter: &mut Meter) -> Outcome<()> {
+        numbers.sort_unstable_by(|a, b| {
+            let (a_hit, b_hit) = (&self.hits[*a as usize], &self.hits[*b as usize]);
+            (a_hit.node, a_hit.text, &a_hit.term, a).cmp(&(b_hit.node, b_hit.text, &b_hit.term, b))
+        });
+        numbers.dedup();
+        let mut kept = 0;
+        let mut first = 0;
+        while first < numbers.len() {
+            let Hit { text, term, .. } = &self.hits[numbers[first] as usize];
+            let is_alike = |number: &&u32| {
+                self.hits[**number as usize].text == *text && self.hits[**number as usize].term == *term
+            };
+            let end = first + 1 + numbers[first + 1..].iter().take_while(is_alike).count();
+            numbers[kept] = if end == first + 1 { numbers[first] } else { self.united(&numbers[first..end], meter)? };
+            kept += 1;
+            first = end;
+        }
+        numbers.truncate(kept);
+        Ok(())
+    }
+
+    /// The number of a hit with all occurrences of several that have one term and text.
+    fn united(&mut self, numbers: &[u32], meter: &mut Meter) -> Outcome<u32> {
+        let mut spans = Vec::from_iter(numbers.iter().flat_map(|number| self.hits[*number as usize].spans.clone()));
+        spans.sort_unstable_by_key(|span| span.start);
+        spans.dedup();
+        let Hit { term, text, .. } = &self.hits[numbers[0] as usize];
+        Ok(self.add(&term.clone(), *text, spans, meter)?.unwrap_or(numbers[0]))
     }
 
     /// Whether some items satisfy a search. If they do, the numbers of its hits are appended to `found`.
@@ -223,7 +247,7 @@ impl<'p> HitFinder<'p> {
         }
         meter.charge_made(size_of::<(Arc<str>, Option<u32>)>())?;
         let spans = self.texts[text].located.spans(&term.pattern, meter)?;
-        let hit = self.add(term, text, &spans, meter)?;
+        let hit = self.add(&term.written, text, spans, meter)?;
         self.texts[text].hits.insert(term.written.clone(), hit);
         Ok(hit)
     }
@@ -241,19 +265,25 @@ impl<'p> HitFinder<'p> {
         if sides.iter().all(|side| side.iter().any(|term| located.may_have(term.beginning))) {
             let patterns = sides.each_ref().map(|side| side.iter().map(|term| &*term.pattern).collect());
             for (term, spans) in sides.iter().flatten().zip(located.near_spans(patterns, distance, meter)?) {
-                found.extend(self.add(term, text, &spans, meter)?);
+                found.extend(self.add(&term.written, text, spans, meter)?);
             }
         }
         Ok(())
     }
 
     /// The number of a new hit, if there is an occurrence.
-    fn add(&mut self, term: &Sought, text: usize, spans: &[Range<usize>], meter: &mut Meter) -> Outcome<Option<u32>> {
+    fn add(
+        &mut self,
+        term: &Arc<str>,
+        text: usize,
+        spans: Vec<Range<usize>>,
+        meter: &mut Meter,
+    ) -> Outcome<Option<u32>> {
         let Some(first) = spans.first() else { return Ok(None) };
         let SearchedText { node, located, .. } = &self.texts[text];
         let passage = Passage::of(located.text(), first.clone(), Passage::AROUND);
-        meter.charge_made(size_of::<Hit>() + passage.text.len())?;
-        self.hits.push(Hit { term: term.written.clone(), node: *node, count: spans.len() as u32, passage });
+        meter.charge_made(size_of::<Hit>() + size_of_val(&*spans) + passage.text.len())?;
+        self.hits.push(Hit { term: term.clone(), node: *node, spans, passage, text });
         Ok(Some(self.hits.len() as u32 - 1))
     }
 }

@@ -15,6 +15,8 @@ pub struct LocatedText {
     text: String,
     /// Its [marked words](push_marked_words).
     words: String,
+    /// Their [`patterns::joined_starts`].
+    joined: Vec<usize>,
     /// Where each word, part or run of symbols begins in `words`, and its bytes in `text`.
     places: Vec<(usize, Range<usize>)>,
     /// A bit for the [`Beginning`] of each word and part. Their number is a power of two, and follows the text's length.
@@ -93,7 +95,13 @@ impl LocatedText {
                 beginnings[(usize::from(hash) / 64) & (length - 1)] |= 1 << (hash % 64);
             }
         }
-        LocatedText { text: lines.replace(PART, ""), words, places, beginnings }
+        LocatedText {
+            text: lines.replace(PART, ""),
+            joined: patterns::joined_starts(&words),
+            words,
+            places,
+            beginnings,
+        }
     }
 
     /// False if no term with this beginning occurs.
@@ -114,7 +122,7 @@ impl LocatedText {
 
     /// The bytes of each occurrence of the pattern of a term, ascending.
     pub(super) fn spans(&self, pattern: &str, meter: &mut Meter) -> Outcome<Vec<Range<usize>>> {
-        Ok(occurrences(&self.words, pattern, meter)?.iter().map(|span| self.in_text(span)).collect())
+        Ok(occurrences(&self.words, &self.joined, pattern, meter)?.iter().map(|span| self.in_text(span)).collect())
     }
 
     /// For each pattern of both sides, the bytes of its occurrences that have a partner.
@@ -124,7 +132,8 @@ impl LocatedText {
         distance: u32,
         meter: &mut Meter,
     ) -> Outcome<Vec<Vec<Range<usize>>>> {
-        let [left, right] = patterns.each_ref().map(|side| patterns::side(&self.words, side.iter().copied(), meter));
+        let [left, right] =
+            patterns.each_ref().map(|side| patterns::side(&self.words, &self.joined, side.iter().copied(), meter));
         let sides = patterns::with_partners(&self.words, [left?, right?], distance, meter)?;
         let mut spans = vec![Vec::new(); patterns[0].len() + patterns[1].len()];
         for (side, first) in sides.iter().zip([0, patterns[0].len()]) {

@@ -45,6 +45,8 @@ const COMPILED_BYTES: usize = 10;
 #[derive(Debug, Default)]
 pub struct SearchedNodes {
     words: HashMap<NodeId, Text<'static>, FixedState>,
+    /// The last several nodes that were searched together, and their words. Each term of a search asks for them.
+    together: Option<(Vec<NodeId>, Text<'static>)>,
     /// By the address and length of their text.
     searches: HashMap<(usize, usize), Rc<CompiledSearch>, FixedState>,
     bytes: usize,
@@ -60,13 +62,22 @@ impl SearchedNodes {
         if let [only] = items {
             return self.words_of(only, environment);
         }
+        let nodes = || items.iter().map(|item| if let Item::Node(id) = item { Some(*id) } else { None });
+        if let Some((_, words)) =
+            self.together.as_ref().filter(|(known, _)| nodes().eq(known.iter().copied().map(Some)))
+        {
+            environment.meter.charge(items.len() as u64)?;
+            return Ok(words.clone());
+        }
         let mut all = String::new();
         for item in items {
             let words = self.words_of(item, environment)?;
             environment.meter.charge(1 + words.len() as u64 / 8)?;
             all.push_str(&words);
         }
-        Ok(all.into())
+        let all: Text<'static> = all.into();
+        self.together = nodes().collect::<Option<_>>().map(|nodes| (nodes, all.clone()));
+        Ok(all)
     }
 
     /// [`satisfies`] for a search whose text stays where it is as long as this value lives. A long one is read only once.

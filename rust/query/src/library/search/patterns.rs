@@ -109,9 +109,14 @@ pub(crate) fn is_found(words: &str, pattern: &str, meter: &mut Meter) -> Outcome
     }
     let mut pieces = pattern.split('/');
     let (Some(left), Some(distance), Some(right)) = (pieces.next(), pieces.next(), pieces.next()) else {
-        return Ok(!occurrences(words, pattern, meter)?.is_empty());
+        return Ok(!occurrences(words, &joined_starts(words), pattern, meter)?.is_empty());
     };
-    let sides = [side(words, left.split('|'), meter)?, side(words, right.split('|'), meter)?];
+    let joined = joined_starts(words);
+    let left = side(words, &joined, left.split('|'), meter)?;
+    if left.is_empty() {
+        return Ok(false);
+    }
+    let sides = [left, side(words, &joined, right.split('|'), meter)?];
     let [partnered, _] = with_partners(words, sides, distance.parse().unwrap_or(0), meter)?;
     Ok(!partnered.is_empty())
 }
@@ -127,12 +132,13 @@ pub(super) struct Occurrence {
 /// The occurrences of some alternatives, by their start.
 pub(super) fn side<'p>(
     words: &str,
+    joined: &[usize],
     patterns: impl Iterator<Item = &'p str>,
     meter: &mut Meter,
 ) -> Outcome<Vec<Occurrence>> {
     let mut found = Vec::new();
     for (term, pattern) in patterns.enumerate() {
-        let spans = occurrences(words, pattern, meter)?;
+        let spans = occurrences(words, joined, pattern, meter)?;
         meter.charge_made(spans.len() * size_of::<Occurrence>())?;
         found.extend(spans.into_iter().map(|span| Occurrence { term, span }));
     }
@@ -214,17 +220,32 @@ pub(super) fn beginning(pattern: &str) -> &str {
     pattern[1..].split([' ', '*', '?', '+', '#']).next().unwrap_or_default()
 }
 
-/// Where the pattern of a term occurs in the words of a text, ascending.
-pub(super) fn occurrences(words: &str, pattern: &str, meter: &mut Meter) -> Outcome<Vec<Range<usize>>> {
-    meter.charge_text(words.len() + pattern.len())?;
+/// Where the words that have parts begin. Such a word does not have its letters in a row.
+pub(super) fn joined_starts(words: &str) -> Vec<usize> {
     let bytes = words.as_bytes();
-    let begins_part = |at: &usize| matches!(bytes[..*at].last(), Some(&(b' ' | PART_BYTE)));
-    let mut starts: SmallVec<usize, 8> = memmem::find_iter(bytes, beginning(pattern)).filter(begins_part).collect();
-    // A whole word that has parts does not have its letters in a row.
+    let mut starts = Vec::new();
     let mut at = 0;
     while let Some(part) = memchr(PART_BYTE, &bytes[at..]).map(|offset| at + offset) {
         starts.push(words[..part].rfind(' ').map_or(0, |space| space + 1));
         at = memchr(b' ', &bytes[part..]).map_or(bytes.len(), |offset| part + offset);
+    }
+    starts
+}
+
+/// Where the pattern of a term occurs in the words of a text, ascending. `joined` are their [`joined_starts`].
+pub(super) fn occurrences(
+    words: &str,
+    joined: &[usize],
+    pattern: &str,
+    meter: &mut Meter,
+) -> Outcome<Vec<Range<usize>>> {
+    meter.charge_text(words.len() + pattern.len())?;
+    let (bytes, beginning) = (words.as_bytes(), beginning(pattern));
+    let mut starts = SmallVec::<usize, 8>::from_iter(joined.iter().copied());
+    // Most terms are absent, and this test needs no preparation.
+    if words.contains(beginning) {
+        let begins_part = |at: &usize| matches!(bytes[..*at].last(), Some(&(b' ' | PART_BYTE)));
+        starts.extend(memmem::find_iter(bytes, beginning).filter(begins_part));
     }
     starts.sort_unstable();
     let mut found: Vec<Range<usize>> = Vec::new();

@@ -1,6 +1,6 @@
 //! `sx:search`, as `and`, `or` and `not` of searches for substrings in words that all subscriptions share.
 //!
-//! A pattern that is no substring is checked only where the words have its literals.
+//! A pattern that is no substring is checked only where the index has found its literals. So the check comes first.
 
 use super::conditions::Junction;
 use super::{Ids, Normaliser, Truth};
@@ -57,18 +57,18 @@ impl Normaliser<'_> {
             }
             Search::Term(term) => {
                 let mut junction = Junction::new(!wanted);
-                junction.push(self.has_literals(term, subjects, wanted));
                 junction.push(self.in_some_subject(Function::HasPattern, &term.pattern, subjects, wanted));
+                junction.push(self.has_literals(term, subjects, wanted));
                 junction
             }
             Search::Near(near) => {
                 let mut junction = Junction::new(!wanted);
+                junction.push(self.in_some_subject(Function::HasPattern, &near.pattern(), subjects, wanted));
                 for side in &near.sides {
                     let mut alternatives = Junction::new(wanted);
                     side.iter().for_each(|term| alternatives.push(self.has_literals(term, subjects, wanted)));
                     junction.push(self.joined(alternatives));
                 }
-                junction.push(self.in_some_subject(Function::HasPattern, &near.pattern(), subjects, wanted));
                 junction
             }
             Search::All(parts) | Search::Any(parts) => {
