@@ -127,7 +127,7 @@ def test_words_may_have_any_characters(operator):
         "AT&T": "AT&amp;T grows",
         "Москва OR 東京": "東京の天気",
         "שלום": "שלום עולם",
-        "@ann/x?y #1": "ann x y 1",
+        "@ann/x?y #1": "ann xzy 1",
         "a')] | //*[('": "nothing",
     }
     for words in list(titles)[:-1]:
@@ -165,7 +165,7 @@ def test_the_preview_warns_of_habits_from_other_search_boxes(operator):
     advice = {
         "python, rust": "Did you mean: python OR rust",
         '"big cat",dog': "unless OR stands between",
-        "python or rust": "only in capitals",
+        "python books or rust": "how far its alternatives reach",
         "python - snake": "directly before",
         "python –snake": "directly before",
         "site:example.org python": "no names of fields",
@@ -188,15 +188,15 @@ def test_a_new_alert_has_prefixes(operator):
     assert "ignores" not in page
 
 
-@pytest.mark.parametrize(("words", "same"), [("pyth* -py*on", "pyth -py*on"), ('OR* OR "pyth*"', '"OR" OR "pyth"')])
-def test_an_alert_without_prefixes_keeps_its_meaning_when_it_is_edited(operator, words, same):
-    old = Formats.of(Profile.load("rss")).subscription("old", words, False, "news", has_prefixes=False)
+@pytest.mark.parametrize("has_option", [False, True])
+def test_a_stored_alert_is_edited_with_or_without_the_option(operator, has_option):
+    old = Formats.of(Profile.load("rss")).subscription("old", "pyth*", False, "news", has_option=has_option)
     operator.subscribe("old", old.query, namespaces=old.namespaces, stream="news")
     fields = shown(operator, "old")
-    assert fields["words"] == same
-    send(operator, **fields | {"words": f"{same} OR rust*"})
-    operator.publish_many("news", {text: rss(item(text, text)) for text in ("Pythons", "pyth", "Rusty", "Orbit")})
-    assert operator.told("old") == ["pyth", "Rusty"]
+    assert fields["words"] == "pyth*"
+    send(operator, **fields | {"words": "pyth* OR rust*"})
+    operator.publish_many("news", {text: rss(item(text, text)) for text in ("Pythons", "Rusty", "Orbit")})
+    assert operator.told("old") == ["Pythons", "Rusty"]
 
 
 def test_an_article_comes_once_and_a_warning_every_time(operator):
@@ -394,8 +394,8 @@ def test_words_and_constants_get_a_warning_and_the_offer_of_a_search(operator):
         assert "hint offer" not in operator.ask("POST", "/try", data={"query": query}).text
 
 
-def test_saving_an_alert_again_finds_it_without_the_option(operator):
-    old = Formats.of(Profile.load("rss")).subscription("flood", "flood", False, "news", has_prefixes=False)
+def test_saving_an_alert_again_finds_it_with_the_option(operator):
+    old = Formats.of(Profile.load("rss")).subscription("flood", "flood", False, "news", has_option=True)
     operator.subscribe("flood", old.query, namespaces=old.namespaces, stream="news")
     send(operator, **shown(operator, "flood") | {"changes": "", "name": ""})
     operator.publish_many("news", {"a": rss(item("a", "Flood"))})
@@ -403,14 +403,14 @@ def test_saving_an_alert_again_finds_it_without_the_option(operator):
     assert [known["subscription_id"] for known in operator.get("/v1/subscriptions")] == ["flood"]
 
 
-def test_only_a_new_alert_heeds_punctuation_in_scripts_without_spaces(operator):
-    old = Formats.of(Profile.load("rss")).subscription("old", "東京", True, "news", has_prefixes=False)
+def test_alerts_heed_punctuation_in_scripts_without_spaces(operator):
+    old = Formats.of(Profile.load("rss")).subscription("old", "東京", True, "news", has_option=True)
     operator.subscribe("old", old.query, namespaces=old.namespaces, stream="news")
     send(operator, words="東京", name="new", stream="news", look="title")
     operator.publish_many(
         "news", {name: rss(item(name, text)) for name, text in (("a", "関東、京都"), ("b", "東京都"))}
     )
-    assert (operator.told("old"), operator.told("new")) == (["a", "b"], ["b"])
+    assert (operator.told("old"), operator.told("new")) == (["b"], ["b"])
     assert shown(operator, "old") | {"changes": "new", "name": "new"} == shown(operator, "new")
     send(operator, **shown(operator, "old") | {"words": "東京 OR 大阪"})
     assert shown(operator, "old")["words"] == "東京 OR 大阪"

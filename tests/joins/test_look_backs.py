@@ -96,7 +96,7 @@ def test_equivalent_equalities_give_equal_answers(equality, window, partners):
 
 
 @pytest.mark.parametrize(
-    ("operator", "right", "is_warned"),
+    ("operator", "right", "is_hopeless"),
     [
         ("FOLLOWED BY{a = b, 0 s}", "ship", False),
         ("NEXT{a = b, 0 s}", "ship", True),
@@ -111,9 +111,11 @@ def test_equivalent_equalities_give_equal_answers(equality, window, partners):
         ("JOIN{lower-case(a) = lower-case(b) WHERE a != b, 1 h}", "ship", False),
     ],
 )
-def test_a_join_that_can_never_have_a_partner_gets_a_warning(operator, right, is_warned):
+def test_a_join_that_can_never_have_a_partner_is_reported(operator, right, is_hopeless):
     report = Broker().register_many([("j", f"/pay[@card->a] {operator} /{right}[@card->b]", "xscl")])
-    assert (report.registered, "never have a partner" in str(report.warnings)) == (1, is_warned)
+    is_refused = is_hopeless and "WHERE" in operator
+    assert report.registered == (not is_refused)
+    assert ("never have a partner" in str(report.refused if is_refused else report.warnings)) == is_hopeless
 
 
 def test_the_explanation_names_the_predecessor():

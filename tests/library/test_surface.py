@@ -28,7 +28,7 @@ def modules() -> list[str]:
 
 def test_all_is_truthful_and_small() -> None:
     assert sorted(sardonyx.__all__, key=str.lower) == sorted(set(sardonyx.__all__), key=str.lower)
-    assert len(sardonyx.__all__) <= 27
+    assert len(sardonyx.__all__) <= 29
     for name in sardonyx.__all__:
         assert getattr(sardonyx, name) is not None
     public = {

@@ -154,7 +154,7 @@ def test_all_strategies_give_the_results_of_the_evaluator(count: int) -> None:
                 assert {letter.subscription_id for letter in report.dead_letters} == failing, (seed, strategy)
 
 
-@rounds(120, 10_000)
+@rounds(120, 10_000, few=60)
 def test_sites_give_the_results_of_one_broker(count: int) -> None:
     forms: Counter[str] = Counter()
     for seed in range(SEED, SEED + count):

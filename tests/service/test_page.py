@@ -92,7 +92,7 @@ def test_the_settings_can_be_read() -> None:
         return ServiceSettings(**yaml.safe_load(text))
 
     assert settings("Deploy the service").streams["shop"].keep_days == 90
-    assert settings("Keep the service's store in PostgreSQL").schema_name == "sardonyx"
+    assert settings("Keep the service's store in PostgreSQL").store.startswith("postgresql://")
 
 
 def test_backup_and_restore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -100,7 +100,7 @@ def test_areas_and_prefixes(client: TestClient) -> None:
     alert = Profile.load("cap").sample("storm.xml")
     made = client.post("/v1/streams/alerts/documents", content=alert, headers=XML).json()
     assert made["subscriptions"] == ["all", "here"]
-    client.put("/v1/subscriptions/far", json={"query": "//cap:info", "stream": "alerts"})
+    client.put("/v1/subscriptions/far", json={"query": "//cap:info", "area": None})
     made = client.post("/v1/streams/alerts/documents", content=alert + b"\n", headers=XML)
     assert made.status_code == 409
     assert put(client, "other", alert.decode(), "alerts").json()["subscriptions"] == ["all", "far", "here"]

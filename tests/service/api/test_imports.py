@@ -143,7 +143,7 @@ def test_a_row_is_checked_with_the_fields_that_a_put_changed_meanwhile(
 
     def after_put(*arguments: Any) -> int:
         monkeypatch.setattr(Registration, "_write", write)
-        client.put("/v1/subscriptions/s", json={"query": "/b"}).raise_for_status()
+        client.put("/v1/subscriptions/s", json={"query": "/b", "language": "xpath"}).raise_for_status()
         return write(*arguments)
 
     monkeypatch.setattr(Registration, "_write", after_put)
