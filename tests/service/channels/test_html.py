@@ -112,7 +112,7 @@ def test_the_passage_may_lie_outside_the_summary(opened, settings, mailbox):  # 
     async def run():
         async with opened(**settings) as service:
             await endpoints.put(service, "ana", channel="mail", recipient="ana@example.org")
-            service.register(Subscription("s", "/*[sx:search(. | //@term, 'zebra')]"), Delivery(endpoint="ana"))
+            service.register(Subscription("s", "sx:search(//item | //@term, 'zebra')"), Delivery(endpoint="ana"))
             await service.publish_many([Document(str(at), each, "news") for at, each in enumerate(entries)])
             await soon(lambda: mailbox.mails)
 
