@@ -67,8 +67,10 @@ pub(super) fn decide(
                 return false;
             }
             let signature = view.signature_of(*row);
-            view.constants(&signature, *row, &mut constants);
-            let root = view.query(&signature).extract(&mut cells);
+            let (query, slots) = view.to_evaluate(&signature);
+            constants.clear();
+            constants.extend((0..slots).map(|slot| view.constant(&signature, *row, slot)));
+            let root = query.extract(&mut cells);
             let mut evaluator = Evaluator::new(document, &symbols[*segment_index], budget.allowance());
             std::mem::swap(evaluator.searched(), &mut searched);
             let outcome = evaluator.boolean(Query { cells: &cells, root }, &constants);

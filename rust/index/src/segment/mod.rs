@@ -32,7 +32,7 @@ use image::{Image, Section};
 use labels::bindings;
 use predicates::circuits::Circuits;
 use predicates::{PredicateIndex, Strings};
-use sardonyx_query::ir::cells::{Cell, ConstantRef, ExprId, Query};
+use sardonyx_query::ir::cells::{Cell, ConstantRef, ExprId, Function, Query};
 use sardonyx_query::ir::symbols::{NameTest, SymbolTable, Symbols};
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -373,6 +373,9 @@ impl Filter<'_> {
     }
 }
 
+/// From so many terms on, a search is evaluated as it is written.
+const MANY_TERMS: u32 = 16;
+
 /// Reads the signatures, rows and constants of a segment. The view resolves the image's sections once, so keep it for
 /// the duration of a loop.
 #[derive(Clone, Copy, Debug)]
@@ -559,14 +562,45 @@ impl<'a> SegmentView<'a> {
         into.extend((0..signature.slots).map(|slot| self.constant(signature, row, slot)));
     }
 
+    /// The filter of a subscription, with all constants of its row.
     pub fn filter(&self, subscription: u32) -> Filter<'a> {
-        let row = self.row_of(subscription);
+        let mut filter = self.written(self.row_of(subscription));
+        self.constants(&filter.signature, filter.row, &mut filter.constants);
+        filter
+    }
+
+    /// The filter of a row, without the further constants of its normal form.
+    pub fn written(&self, row: u32) -> Filter<'a> {
         let signature = self.signature_of(row);
-        let mut constants = Vec::new();
-        self.constants(&signature, row, &mut constants);
         let mut cells = Vec::new();
         let root = self.source(&signature).extract(&mut cells);
+        let slots = cells.iter().filter_map(|cell| cell.slot()).max().map_or(0, |last| last + 1);
+        let constants = (0..slots).map(|slot| self.constant(&signature, row, slot)).collect();
         Filter { row, signature, cells, root, constants }
+    }
+
+    /// The expression that is cheaper to evaluate, and how many constants it has. The normal form repeats the subject
+    /// of a search for each of its terms, while the search itself reads the text once.
+    pub(crate) fn to_evaluate(&self, signature: &Signature) -> (Query<'a>, u32) {
+        if signature.slots >= MANY_TERMS && signature.root != signature.source && !signature.plain {
+            let source = self.source(signature);
+            let mut open = smallvec::SmallVec::<u32, 32>::from_iter([source.root]);
+            let mut slots = 0;
+            let mut searches = false;
+            while let Some(id) = open.pop().filter(|_| signature.slots - slots >= MANY_TERMS) {
+                let cell = source.cells[id as usize];
+                slots = slots.max(cell.slot().map_or(0, |slot| slot + 1));
+                searches |= source.call(id) == Some(Function::Search);
+                cell.map_references(|reference| {
+                    open.push(reference);
+                    reference
+                });
+            }
+            if searches && signature.slots - slots >= MANY_TERMS {
+                return (source, slots);
+            }
+        }
+        (self.query(signature), signature.slots)
     }
 }
 

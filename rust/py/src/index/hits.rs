@@ -128,9 +128,9 @@ impl Index {
         };
         for (number, ranges) in &matches.segments {
             let segment = &view.filters.segments[*number as usize].segment;
-            let symbols = DocumentSymbols::new(document, segment.symbols());
+            let (rows, symbols) = (segment.view(), DocumentSymbols::new(document, segment.symbols()));
             for subscription in ranges.iter().cloned().flatten() {
-                let filter = segment.view().filter(subscription);
+                let filter = rows.written(rows.row_of(subscription));
                 let outcome =
                     collector.search(&mut Evaluator::new(document, &symbols, 0), filter.query(), &filter.constants);
                 collector.end_match(segment.ids().get(subscription), outcome);

@@ -589,20 +589,17 @@ impl<'a> Decider<'a> {
             self.batch.clear();
             self.batch.extend(to_verify.iter().map(|(signature, row)| (view.signature(*signature), *row)));
             self.constants.clear();
+            let mut forms = SmallVec::<_, VERIFY_BATCH>::new();
             for (signature, row) in &self.batch {
-                self.constants.extend((0..signature.slots).map(|slot| view.constant(signature, *row, slot)));
+                let (query, slots) = view.to_evaluate(signature);
+                forms.push((query, slots));
+                self.constants.extend((0..slots).map(|slot| view.constant(signature, *row, slot)));
             }
             let mut constants = &self.constants[..];
-            for (signature, row) in &self.batch {
-                let (row_constants, others) = constants.split_at(signature.slots as usize);
+            for ((signature, row), (query, slots)) in self.batch.iter().zip(forms) {
+                let (row_constants, others) = constants.split_at(slots as usize);
                 constants = others;
-                match self.verifier.verify(
-                    view.query(signature),
-                    signature.plain,
-                    row_constants,
-                    DOCUMENT_NODE,
-                    self.budget,
-                ) {
+                match self.verifier.verify(query, signature.plain, row_constants, DOCUMENT_NODE, self.budget) {
                     Ok(true) => append(&mut self.decisions.satisfied, view.subscriptions_of(*row)),
                     Ok(false) => {}
                     Err(_) => self.decisions.postponed.push(*row),

@@ -204,7 +204,8 @@ impl<'p> HitFinder<'p> {
             self.strings.insert((*text).into(), place);
             (None, LocatedText::of_html(&text))
         };
-        self.texts.push(SearchedText { node, located, hits: HashMap::default() });
+        let hits = HashMap::with_capacity_and_hasher((located.text().len() / 16).min(256), RandomState::default());
+        self.texts.push(SearchedText { node, located, hits });
         Ok(place)
     }
 

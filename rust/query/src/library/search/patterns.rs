@@ -217,7 +217,8 @@ fn words_of(pattern: &str) -> impl Iterator<Item = Word<'_>> {
 
 /// The letters that each occurrence of the pattern of a term begins with.
 pub(super) fn beginning(pattern: &str) -> &str {
-    pattern[1..].split([' ', '*', '?', '+', '#']).next().unwrap_or_default()
+    let word = &pattern[1..];
+    &word[..word.bytes().take_while(|byte| !matches!(byte, b' ' | b'*' | b'?' | b'+' | b'#')).count()]
 }
 
 /// Where the words that have parts begin. Such a word does not have its letters in a row.
