@@ -389,7 +389,7 @@ def test_words_and_constants_get_a_warning_and_the_offer_of_a_search(operator):
     assert "sx:search(/, 'machine learning')" in operator.cannot_subscribe("machine learning")
 
     for query in ("order", "/*", "order or invoice"):
-        assert operator.subscribe("a", query)["warnings"] == []
+        assert operator.subscribe("a", query, once_per=None)["warnings"] == []
         assert "hint offer" not in operator.get("/subscriptions/a")
         assert "hint offer" not in operator.ask("POST", "/try", data={"query": query}).text
 

@@ -20,7 +20,7 @@ CORRECTED = {
     "landlord NEAR/5 tenant": "d9",
     "wom?n": "d6 d13",
     **dict.fromkeys(("C++", "C#"), "d8"),
-    "東京": "",
+    "東京": "d14",
 }
 """The documents of the searches that `sardonyx check` lists as changed."""
 
