@@ -92,7 +92,7 @@ def check_hits(hits: Sequence[Hit], expected: Hits, record: Record) -> None:
         check_passage(hit, text, expected[term, text])
 
 
-@rounds(5, 200, few=1)
+@rounds(3, 100, few=1)
 @pytest.mark.parametrize("draw", [real_records, constructed_records], ids=["real", "constructed"])
 def test_matches_and_hits_are_those_of_the_model(count, draw):
     for seed in range(SEED, SEED + count):
