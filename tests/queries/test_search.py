@@ -13,13 +13,9 @@ from sardonyx.routing.interests import conditions, filters_of
 from sardonyx.service.delivery import passages
 from sardonyx.subscriptions import tabular
 from tests.property.profiles import SEED
+from tests.queries.searching import announced, html
 from tests.support.oracles import visible
 from tests.support.shared_data import DATA, needs_data
-
-
-def html(text):
-    return f"<d>{escape(text)}</d>"
-
 
 REPORT = '<d><![CDATA[See <a href="https://example.org/r">our study</a> of tax&nbsp;rates.]]></d>'
 CASES = [
@@ -128,16 +124,6 @@ CASES = [
 
 def literal(search):
     return f'"{search}"' if "'" in search else f"'{search}'"
-
-
-def announced(subscriptions):
-    """Brokers with what a site announces: to sites that know only XPath 1.0, and to all others."""
-    tables = filters_of(conditions(tabular.from_records((one, None) for one in subscriptions).table))
-    assert not any("sx:" in query for query in tables[0]["query"].to_pylist())
-    for some in (tables[:1], tables):
-        broker = Broker(BrokerSettings(matcher="naive"))
-        assert not any(broker.register_many(table).refused for table in some)
-        yield broker
 
 
 @pytest.mark.parametrize(("fields", "search", "is_found"), CASES)

@@ -9,7 +9,7 @@ from sardonyx import Broker, BrokerSettings, Subscription, _core, literal, searc
 from sardonyx.cli import main
 from sardonyx.errors import QuerySyntaxError, SubscriptionError
 from sardonyx.subscriptions import tabular
-from tests.queries.test_search import announced, html
+from tests.queries.searching import announced, html
 
 KRAS = "<t>Mutant <i>KRAS</i><sup>G12C</sup> and BRAF<sup>V600E</sup> tumours</t>"
 NEAR = "<t>one two three four five six</t>"
