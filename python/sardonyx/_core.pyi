@@ -146,10 +146,10 @@ def searches(table: Any) -> list[tuple[str, bool]]:
     Subscriptions that would be refused have none.
     """
 
-def search_by_field(search: str, fields: list[str]) -> tuple[str, Any]:
+def search_by_field(search: str, fields: list[str]) -> tuple[tuple[str, Any], bool]:
     """A search as a tree: `and`, `or` or `not` with operands, or `search` with a field's place and a search in it.
 
-    Raises `ValueError` if it is malformed or ambiguous.
+    The second value says whether it only excludes. Raises `ValueError` if it is malformed or ambiguous.
     """
 
 def search_change(search: str, has_option: bool) -> str | None:

@@ -23,8 +23,8 @@ def search_filter(text: str, fields: Mapping[str, str], *, default: Iterable[str
     Names count in any case, and no other word is a field. A term without a field is looked for in the fields that
     `default` names, or in all. The filter has the language `xpath`, and runs wherever filters do.
 
-    Raises `QuerySyntaxError` if the search is malformed or ambiguous; its `message` is for the visitor. Raises
-    `ValueError` if there is no field to search, or `default` has a name that `fields` lacks. Thread-safe.
+    Raises `QuerySyntaxError` if the search is malformed, is ambiguous or only excludes; its `message` is for the
+    visitor. Raises `ValueError` if there is no field, or `default` has a name that `fields` lacks. Thread-safe.
 
     >>> search_filter("title:aspirin stroke* -mice", {"title": "head/title", "text": "body"})
     "/*[sx:search(head/title, 'aspirin') and sx:search(head/title | body, 'stroke* NOT mice')]"
@@ -39,9 +39,11 @@ def search_filter(text: str, fields: Mapping[str, str], *, default: Iterable[str
     if not searched or "" in fields:
         raise ValueError("a search needs at least one field for its terms, and each field needs a name")
     try:
-        tree = _core.search_by_field(_NOT_IN_XML.sub(" ", text).translate(_QUOTES), list(fields))
+        tree, only_excludes = _core.search_by_field(_NOT_IN_XML.sub(" ", text).translate(_QUOTES), list(fields))
     except ValueError as error:
         raise QuerySyntaxError(str(error)) from None
+    if only_excludes:
+        raise QuerySyntaxError("the search only excludes, so it finds nearly everything: add a word to look for")
     paths: dict[int | None, str] = dict(enumerate(fields.values()))
     paths[None] = " | ".join(dict.fromkeys(fields[name] for name in searched))
     return f"/*[{_condition(tree, paths)}]"

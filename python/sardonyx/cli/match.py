@@ -206,6 +206,8 @@ def match(
     inline = common.inline_subscriptions(queries, language)
     if explode is not None and table_path is None:
         raise click.UsageError("--explode is for the table of --output.")
+    if hits and table_path is not None:
+        raise click.UsageError("The table of --output has a row for each document, and no hits. Use --json for --hits.")
     with common.failures(), ExitStack() as files:
         settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads, hits=hits or None)
         profile = load_profile(profile_name)

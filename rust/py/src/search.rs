@@ -35,12 +35,15 @@ pub(crate) fn search_habit(search: &str) -> Option<(&'static str, String)> {
     habit(search, &Search::parse(search).ok()?)
 }
 
-/// An unambiguous search, as a tree whose leaves are searches in one field.
+/// An unambiguous search, as a tree whose leaves are searches in one field, and whether it only excludes.
 #[pyfunction]
-pub(crate) fn search_by_field(py: Python<'_>, search: &str, fields: Vec<String>) -> PyResult<Py<PyAny>> {
+pub(crate) fn search_by_field(py: Python<'_>, search: &str, fields: Vec<String>) -> PyResult<(Py<PyAny>, bool)> {
     match search::parse(search, &Vec::from_iter(fields.iter().map(String::as_str))) {
         Ok(Parsed { doubt: Some(cause), .. }) | Err(cause) => Err(PyValueError::new_err(cause)),
-        Ok(Parsed { search, .. }) => by_field(py, search),
+        Ok(Parsed { search, .. }) => {
+            let only_excludes = search.only_excludes();
+            Ok((by_field(py, search)?, only_excludes))
+        }
     }
 }
 

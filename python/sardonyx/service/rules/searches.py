@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 
 from sardonyx._core import search_by_field, search_habit
@@ -27,7 +26,6 @@ _OTHER_XML = Search(
     text=".",
 )
 """What is neither a feed's entry, nor a public alert, nor a notice of the service."""
-_ONLY_EXCLUSIONS = re.compile(r'(?:(?:-|NOT )(?:"[^"]*"?|[^\s"]+)(?: |$))+')
 
 
 def read_words(typed: str) -> str:
@@ -51,7 +49,7 @@ def read_words(typed: str) -> str:
 def surprises(words: str) -> list[str]:
     """Where the result of `read_words` probably does not mean what its author thinks."""
     found = [] if (habit := search_habit(words)) is None else ["The search {}. Did you mean: {}".format(*habit)]
-    if _ONLY_EXCLUSIONS.fullmatch(words):
+    if search_by_field(words, [])[1]:
         found.append("This search only leaves words out, so everything else is sent.")
     return found
 

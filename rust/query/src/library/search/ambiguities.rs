@@ -43,29 +43,30 @@ pub(super) fn doubt(text: &str, any: &[Alternative<'_>]) -> Option<String> {
     if before.is_empty() {
         return None;
     }
+    let group = before[0].units[0].span.start..last.units[last.units.len() - 1].span.end;
+    let whole = |spelling: &str| shown(&[&text[..group.start], spelling, &text[group.end..]].concat());
     if let Some(excluding) = any.iter().find(|own| own.only_excludes()) {
         let exclusion = written(text, &excluding.units);
         let others = listed(text, any.iter().filter(|own| !own.only_excludes()));
-        let example = if others.is_empty() { "NOT (a b)".into() } else { shown(&format!("({others}) {exclusion}")) };
+        let example = if others.is_empty() { "NOT (a b)".into() } else { whole(&format!("({others}) {exclusion}")) };
         return Some(format!(
             "the alternative `{}` only excludes, so the search finds nearly everything: to leave something out, write `{example}`",
             shown(exclusion)
         ));
     }
     if any.iter().any(|own| own.follows_small_or) && !any.iter().all(Alternative::is_single) {
-        let (tight, loose) = (shown(&binding_tightly(text, any)), shown(&listed(text, any.iter())));
+        let (tight, loose) = (whole(&binding_tightly(text, any)), whole(&listed(text, any.iter())));
         let spellings = if tight == loose { format!("`{tight}`") } else { format!("`{tight}` or `{loose}`") };
         return Some(format!("the search does not say how far its alternatives reach: write {spellings}"));
     }
     let wanted = last.units.iter().rposition(|unit| !unit.is_excluded)? + 1;
     let (own, exclusions) = last.units.split_at(wanted);
-    let from = before[0].units[0].span.start;
     let to = own[wanted - 1].span.end;
-    let all = format!("({}){}", &text[from..to], &text[to..exclusions.last()?.span.end]);
+    let all = format!("({}){}", &text[group.start..to], &text[to..exclusions.last()?.span.end]);
     Some(format!(
         "the search does not say which alternatives its last exclusion applies to: write `{}` or `{}`",
-        shown(&all),
-        shown(&listed(text, any.iter()))
+        whole(&all),
+        whole(&listed(text, any.iter()))
     ))
 }
 

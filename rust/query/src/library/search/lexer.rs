@@ -87,7 +87,7 @@ fn token<'s>(
     }
     let begins_operand = |next: char| next.is_alphanumeric() || next == '(' || QUOTES.contains(&next);
     Ok(match rest.as_bytes()[0] {
-        b'(' => (Kind::Open, &rest[1..]),
+        b'(' if !(operators == Operators::All && is_part_of_word(rest)) => (Kind::Open, &rest[1..]),
         b')' => (Kind::Close, &rest[1..]),
         b'-' if rest[1..].starts_with(begins_operand) => (Kind::Not, &rest[1..]),
         // `-#tag` and `-.NET` are excluded, too.
@@ -120,18 +120,33 @@ fn word_length(text: &str, fields: &[&str], operators: Operators) -> usize {
         Operators::Capitals => matches!(word, "OR" | "AND" | "NOT"),
     };
     let mut open = 0_usize;
+    let mut opened_at = 0;
+    let mut end = text.len();
     for (at, found) in text.char_indices() {
         match found {
             '(' if is_operator(&text[..at]) => return at,
-            '(' => open += 1,
+            '(' => {
+                opened_at = if open == 0 { at } else { opened_at };
+                open += 1;
+            }
             ')' if open > 0 => open -= 1,
             '|' if operators == Operators::All && open == 0 => return at,
             '[' if field_after(&text[at..], fields).is_some() => return at,
-            _ if found == ')' || found.is_whitespace() || QUOTES.contains(&found) => return at,
+            _ if found == ')' || found.is_whitespace() || QUOTES.contains(&found) => {
+                end = at;
+                break;
+            }
             _ => {}
         }
     }
-    text.len()
+    // A parenthesis that the word leaves open begins a group, as in `poly(lactic acid)`.
+    if open > 0 && opened_at > 0 && operators == Operators::All { opened_at } else { end }
+}
+
+/// Whether the parentheses that a text begins with belong to the word behind them, as in `(S)-ketamine`.
+fn is_part_of_word(text: &str) -> bool {
+    let after = text[1..].trim_start_matches(|inner: char| inner.is_alphanumeric() || "+-±,/".contains(inner));
+    after.strip_prefix(")-").is_some_and(|word| word.starts_with(char::is_alphanumeric))
 }
 
 fn term(written: &str, is_quoted: bool) -> Result<Kind<'_>, String> {
@@ -180,7 +195,8 @@ fn foreign_operator(word: &str) -> Option<String> {
     let number = word[name.len()..].trim_end_matches(')');
     match word {
         "%" | "ANDNOT" => Some("NOT".into()),
-        "ADJ" => Some("NEAR/0".into()),
+        _ if is_named(word, &["adj"]) => Some("NEAR/0".into()),
+        _ if is_named(word, &["and/or"]) => Some("OR".into()),
         "NEAR" | "NEAR/" => Some("NEAR/10".into()),
         _ if is_named(word, &["/s", "+s", "w/s", "w/sent"]) => Some("NEAR/15".into()),
         _ if is_named(word, &["/p", "+p", "w/p", "w/para"]) => Some("NEAR/50".into()),

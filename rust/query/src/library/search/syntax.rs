@@ -114,7 +114,7 @@ impl<'s> Search<'s> {
     }
 
     /// Whether a text without words satisfies it.
-    pub(super) fn only_excludes(&self) -> bool {
+    pub fn only_excludes(&self) -> bool {
         match self {
             Search::Term(_) | Search::Near(_) => false,
             Search::Not(part) => !part.only_excludes(),

@@ -10,7 +10,7 @@ use super::{Search, Term};
 pub fn change(text: &str, has_option: bool) -> Option<String> {
     let search = Search::parse(text).ok()?;
     if read(text, &[], Operators::Capitals).is_ok_and(|former| former.search != search) {
-        return Some(format!("its operators were words, and it now means `{search}`"));
+        return Some(format!("it now means `{search}`"));
     }
     search.terms().into_iter().find_map(|(Term { written, pattern, .. }, _)| {
         let words = || pattern.split_ascii_whitespace();
