@@ -51,15 +51,18 @@ fn of_call<'t>(mut literals: impl Iterator<Item = &'t str>) -> Option<(String, b
     Some((literals.next()?.to_owned(), literals.next().is_some_and(|option| !option.is_empty())))
 }
 
+/// The filters of one transformation, with their symbols.
+type Derived = (Vec<DerivedFilter>, Symbols);
+
 /// The filters of the transformations that have a search, which lead to the hits of their conditions.
 #[derive(Debug, Default)]
 pub struct DerivedFilters {
-    known: HashMap<Arc<str>, Option<(Vec<DerivedFilter>, Symbols)>, RandomState>,
+    known: HashMap<Arc<str>, Option<Derived>, RandomState>,
 }
 
 impl DerivedFilters {
-    /// Those of a subscription, with their symbols. All subscriptions must be of one view.
-    pub fn of(&mut self, subscription: &Subscription) -> Option<&(Vec<DerivedFilter>, Symbols)> {
+    /// Those of a subscription. All subscriptions must be of one view.
+    pub fn of(&mut self, subscription: &Subscription) -> Option<&Derived> {
         let derive = || {
             let namespaces = Vec::from_iter(subscription.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)));
             let context = xquery::parser::StaticContext { namespaces: &namespaces, limits: QueryLimits::STORED };

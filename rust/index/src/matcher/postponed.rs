@@ -67,7 +67,7 @@ pub(super) fn decide(
                 return false;
             }
             let signature = view.signature_of(*row);
-            let (query, slots) = view.to_evaluate(&signature);
+            let (query, slots) = view.cheaper_form(&signature);
             constants.clear();
             constants.extend((0..slots).map(|slot| view.constant(&signature, *row, slot)));
             let root = query.extract(&mut cells);

@@ -581,7 +581,7 @@ impl<'a> SegmentView<'a> {
 
     /// The expression that is cheaper to evaluate, and how many constants it has. The normal form repeats the subject
     /// of a search for each of its terms, while the search itself reads the text once.
-    pub(crate) fn to_evaluate(&self, signature: &Signature) -> (Query<'a>, u32) {
+    pub(crate) fn cheaper_form(&self, signature: &Signature) -> (Query<'a>, u32) {
         if signature.slots >= MANY_TERMS && signature.root != signature.source && !signature.plain {
             let source = self.source(signature);
             let mut open = smallvec::SmallVec::<u32, 32>::from_iter([source.root]);

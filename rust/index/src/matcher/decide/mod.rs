@@ -591,7 +591,7 @@ impl<'a> Decider<'a> {
             self.constants.clear();
             let mut forms = SmallVec::<_, VERIFY_BATCH>::new();
             for (signature, row) in &self.batch {
-                let (query, slots) = view.to_evaluate(signature);
+                let (query, slots) = view.cheaper_form(signature);
                 forms.push((query, slots));
                 self.constants.extend((0..slots).map(|slot| view.constant(signature, *row, slot)));
             }

@@ -50,6 +50,14 @@ pub(super) struct CompiledSearch {
     terms: Vec<Term>,
     /// The terms that are no substrings. Each is checked in every text.
     checked: Vec<Term>,
+    /// A bit for the [`beginning`] of each term, so that most words need no look-up.
+    beginnings: [u64; 32],
+}
+
+/// A hash of the three bytes behind the space that a pattern or the rest of some words begins with.
+fn beginning(text: &str) -> Option<usize> {
+    let [_, a, b, c] = *text.as_bytes().first_chunk()?;
+    Some((u32::from_le_bytes([a, b, c, 0]).wrapping_mul(0x9e37_79b1) >> 21) as usize)
 }
 
 impl CompiledSearch {
@@ -76,8 +84,15 @@ impl CompiledSearch {
             groups: vec![Group { above: None, needed: 1, held: 0 }],
             terms: Vec::new(),
             checked: Vec::new(),
+            beginnings: [0; 32],
         };
         compiled.add(search, 0, true);
+        for term in &compiled.terms {
+            match beginning(&term.pattern) {
+                Some(hash) => compiled.beginnings[hash / 64] |= 1 << (hash % 64),
+                None => compiled.beginnings.fill(u64::MAX),
+            }
+        }
         let terms = &mut compiled.terms;
         terms.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
         for at in 1..terms.len() {
@@ -118,6 +133,9 @@ impl CompiledSearch {
         // Every pattern begins with a space.
         for rest in memchr::memchr_iter(b' ', words.as_bytes()).map(|at| &words[at..]) {
             meter.charge(WORD)?;
+            if beginning(rest).is_some_and(|hash| self.beginnings[hash / 64] >> (hash % 64) & 1 == 0) {
+                continue;
+            }
             // The last pattern that sorts before the text begins with all patterns that the text begins with.
             let last = (self.terms.partition_point(|term| &*term.pattern <= rest) as u32).checked_sub(1);
             for number in std::iter::successors(last, |at| self.terms[*at as usize].shorter) {

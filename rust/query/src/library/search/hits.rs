@@ -68,11 +68,13 @@ impl Parsed {
     }
 }
 
+/// Searches by their texts, and the bytes of these.
+type Cache = (HashMap<Box<str>, Arc<Parsed>, RandomState>, usize);
+
 /// The searches whose hits were asked for, so that each is parsed once. Threads share it.
 #[derive(Debug, Default)]
 pub struct ParsedSearches {
-    /// By their texts, and the bytes of these.
-    known: RwLock<(HashMap<Box<str>, Arc<Parsed>, RandomState>, usize)>,
+    known: RwLock<Cache>,
 }
 
 impl ParsedSearches {
