@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.releases.archives import extract
+from tests.releases.corrected_searches import checked_searches
 from tests.releases.writers import backlogs
 from tests.support.databases import empty_database, sql
 
@@ -24,7 +25,12 @@ def test_the_service_continues(kind, tmp_path, request, caplog):
     (pair_of_dates,) = (row for row in doubtful if row[0] == "dates in WHERE")  # that release did not order dates
     assert pair_of_dates[1:3] == ["texts", "d16"]
     doubtful.remove(pair_of_dates)
+    (exponent,) = (row for row in doubtful if (row[0], row[2]) == ("an exponent", "d17"))
+    doubtful.remove(exponent)
     expected = json.loads((FIXTURE / f"{kind}.json").read_text())
+    searches = checked_searches(doubtful)
+    for rows in (doubtful, expected["notifications of the doubtful queries"]):
+        rows[:] = [row for row in rows if row[0] not in searches]
     for rows in (each["notifications after new documents"] for each in (found, expected)):
         (letter,) = (row for row in rows if row[1] == "letters")
         del letter[2:]  # the id of a new file depends on its path

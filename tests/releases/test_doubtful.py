@@ -6,23 +6,12 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker
-from sardonyx.subscriptions.upgrade import changed_searches
+from tests.releases.corrected_searches import checked_searches
 from tests.releases.recompiling import recompiled
 from tests.releases.writers.doubtful import DOCUMENTS, SUBSCRIPTIONS
 
 FIXTURE = Path(__file__).with_name("fixtures") / "30c70b4" / "doubtful"
 RECORDED = json.loads((FIXTURE / "expected.json").read_text())["answers"]
-QUERIES = {each.subscription_id: each.query for each in SUBSCRIPTIONS}
-CORRECTED = {
-    **dict.fromkeys(("cat or dog", "cat|dog"), "d2 d3 d4 d12"),
-    **dict.fromkeys(("pyth*", '"random* trial"', '"machine learn*"'), "d11 d12"),
-    "cat and dog": "d4",
-    "landlord NEAR/5 tenant": "d9",
-    "wom?n": "d6 d13",
-    **dict.fromkeys(("C++", "C#"), "d8"),
-    "東京": "d14",
-}
-"""The documents of the searches that `sardonyx check` lists as changed."""
 
 pytestmark = [pytest.mark.parametrize("load", [Broker.load, recompiled]), pytest.mark.usefixtures("ids_of_releases")]
 
@@ -45,10 +34,7 @@ def assert_recorded_answers(broker):
     ]
     assert [row[3] for row in found if row[0] == "dates in WHERE"] == [["d15", "d16"]]
     (exponent,) = (row for row in found if (row[0], row[2]) == ("an exponent", "d17"))
-    searches = {name for name, _ in changed_searches(map(broker.__getitem__, broker))}
-    for name in searches:
-        (search,) = (each for each in CORRECTED if f"'{each}'" in QUERIES[name])
-        assert {row[2] for row in found if row[0] == name} == set(CORRECTED[search].split()), name
+    searches = checked_searches(found)
     unchanged = [row for row in found if row[0] not in {"dates in WHERE", *searches} and row is not exponent]
     assert unchanged == [row for row in RECORDED if row not in leaks and row[0] not in searches]
 
