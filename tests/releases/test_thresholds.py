@@ -1,6 +1,7 @@
 """Joins of release 9a070ee and totals of 65502f1 go on, although these kept a tuple for each threshold."""
 
 import pickle
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -100,12 +101,15 @@ def test_the_driver_goes_on(folder: Path, repeated: int, monkeypatch: pytest.Mon
     batches = [documents[start:][:BATCH] for start in range(0, len(documents), BATCH)]
     broker = Broker(BrokerSettings(joins=SETTINGS))
     broker.register_many(subscriptions)
+    first = BEFORE // BATCH - repeated
+    # The logged witnesses are those of a release for which `+2` was no number.
+    logged = [[replace(one, payload=one.payload.replace(">+", ">plus")) for one in batch] for batch in batches[:first]]
+    reports = [broker.publish_many(batch, together=True) for batch in logged + batches[first:]]
     wanted = [
-        sorted((one.subscription_id, one.documents, one.result) for one in broker.publish_many(batch, together=True))
-        for batch in batches
+        sorted((one.subscription_id, one.documents, one.result.replace(">plus", ">+")) for one in report)
+        for report in reports
     ]
     driver = Driver(folder / "driver", SETTINGS, monkeypatch, snapshot_batches=4)
-    first = BEFORE // BATCH - repeated
     for number in range(first, len(batches)):
         driver.batch(number, record_batch(batches[number]))
         rows = driver.told.notifications(number)

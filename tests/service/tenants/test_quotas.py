@@ -101,7 +101,7 @@ def test_the_cause_is_suspended_and_nobody_else_loses_a_notification(site, way):
     operator = site.start(**SMALL)
     assert "undecided" not in operator.publish("shop", "after", ORDER)
     assert "it was suspended" in hog.load([{"id": "1", "query": "/order"}])["warnings"][0]
-    hog.subscribe("0", "/order")
+    hog.subscribe("0", "/order", delay_seconds=None)
     assert hog.suspended().keys().isdisjoint({"0", "1"})
     assert "@b:0" in operator.publish("shop", "resumed", ORDER)["subscriptions"]
 

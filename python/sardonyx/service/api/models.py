@@ -127,7 +127,7 @@ class SubscriptionFields(Draft, Wishes):
         if stored.subscription.language == "xquery" and "language" not in self.model_fields_set:
             omitted.add("language")  # as a filter, the query would deliver whole documents
         kept = {name: getattr(stored.subscription if name in Draft.model_fields else stored, name) for name in omitted}
-        if kept.get("once_per") and "namespaces" not in self.model_fields_set:
+        if kept.get("once_per") and "namespaces" not in self.model_fields_set | omitted:
             bound = (stored.subscription.namespaces or {}).items()
             kept["namespaces"] = {
                 prefix: uri for prefix, uri in bound if f"{prefix}:" in kept["once_per"] and prefix
