@@ -116,7 +116,11 @@ def read_everything(document_number, source_id):
         "tenant_id": "acme",
         "name": "mail",
     }
-    special = {"get_own_tenant": {"client": AuthenticatedClient(URL, token=key)}, "get_site": {"status": 404}}
+    special = {
+        "get_own_tenant": {"client": AuthenticatedClient(URL, token=key)},
+        "get_site": {"status": 404},
+        "get_header": {"status": 404},
+    }
     for name, operation in OPERATIONS.items():
         if operation["method"] == "get" and name != "follow_events":
             required = {

@@ -60,10 +60,13 @@ const channel = await ok(client.GET("/v1/channels/{name}", { params: { path: { n
 assert.ok(channel.fields?.kind === "mail");
 assert.equal(channel.fields.sender_name, "Shop");
 const endpoint = { path: { endpoint_id: "hook" } };
-assert.equal((await ok(client.GET("/v1/endpoints/{endpoint_id}", { params: endpoint }))).url, `${stub}/hook`);
+const { url: masked } = await ok(client.GET("/v1/endpoints/{endpoint_id}", { params: endpoint }));
+assert.equal(masked?.replace(/[0-9a-f]{8}$/, ""), `${stub}/***`);
 assert.equal((await ok(client.GET("/v1/endpoints/{endpoint_id}/attempts", { params: endpoint })))[0].status, 200);
 assert.equal((await ok(client.GET("/v1/documents/{number}/story", { params: stored }))).notifications.length, 1);
 assert.equal((await client.GET("/v1/site")).error?.type, "urn:sardonyx:no_site");
+const header = await client.GET("/v1/documents/{number}/header", { params: stored });
+assert.equal(header.error?.type, "urn:sardonyx:unknown_document");
 const query = subscription.path;
 assert.equal((await ok(client.GET("/v1/notifications", { params: { query } })))[0].payload, parcel);
 assert.equal((await ok(client.GET("/v1/matches", { params: { query } })))[0].subscription_name, "Large");
