@@ -204,7 +204,7 @@ test-servers: install browser pgbouncer ## the tests on PostgreSQL, Kafka, messa
 test-spark: install $(SPARK_CLASSES) ## the tests on Spark
 	$(RUN_TIERS)
 
-test-versions: install ## the library's tests with the oldest allowed packages, and with the newest
+test-versions: install ## the library's tests with the oldest allowed packages
 	$(RUN_TIERS)
 
 test-alone: install ## the few tests that need an idle machine

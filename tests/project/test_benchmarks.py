@@ -173,6 +173,7 @@ def test_coarse_thresholds_only_round_the_constants():
     assert set((coarse.constants[:, 1:] % 100).ravel()) == {0, 99}
 
 
+@pytest.mark.soak
 def test_the_headline_of_tian_in_a_tiny_size():
     """The experiment itself compares the notifications of the two matchers."""
     figures = {figure.series: figure for figure in million_quotes.headline(300, messages=20)}
@@ -246,6 +247,7 @@ def test_plans_in_sql_agree() -> None:
             assert cost[f"{plan} by the cost model"] == pytest.approx(cost[plan], rel=0.15)
 
 
+@pytest.mark.soak
 def test_joins_in_tiny_sizes(tmp_path: Path) -> None:
     sizes = joins.Sizes(
         queries=(10, 60),

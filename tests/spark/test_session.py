@@ -146,7 +146,7 @@ with spark_failures():
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("launcher", ["spark-submit", "python"])
+@pytest.mark.parametrize("launcher", ["spark-submit", pytest.param("python", marks=pytest.mark.soak)])
 def test_the_submitted_master_and_configuration_apply(tmp_path, launcher):
     drop(tmp_path, "job.py", PROGRAM)
     arguments = "--master local[1] --conf spark.sql.session.timeZone=Asia/Tokyo --conf=spark.sql.shuffle.partitions=400"
@@ -179,6 +179,7 @@ print(spark.sparkContext.parallelize([0], 1).map(lambda _: resource.getrlimit(re
 
 @pytest.mark.spark
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")
+@pytest.mark.soak
 def test_workers_run_under_a_limit_of_one_gigabyte(tmp_path):
     drop(tmp_path, "job.py", LIMITED)
     done = subprocess.run([sys.executable, "job.py"], cwd=tmp_path, capture_output=True, text=True, timeout=280)

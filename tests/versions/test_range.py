@@ -33,7 +33,10 @@ def folder(tmp_path: Path) -> Iterator[Path]:
     shutil.rmtree(tmp_path / "venv", ignore_errors=True)
 
 
-@pytest.mark.parametrize("resolution", ["lowest-direct", "highest"], ids=["oldest", "newest"])
+@pytest.mark.parametrize(
+    "resolution",
+    [pytest.param("lowest-direct", id="oldest"), pytest.param("highest", id="newest", marks=pytest.mark.soak)],
+)
 def test_the_library_works(
     resolution: str, repository: Path, wheel: Path, folder: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

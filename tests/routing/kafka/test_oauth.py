@@ -136,7 +136,8 @@ def test_a_site_runs_while_the_callback_for_its_neighbour_fails(cluster, provide
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("way", ["oidc", pytest.param("callback", marks=pytest.mark.soak)])
+@pytest.mark.soak
+@pytest.mark.parametrize("way", ["oidc", "callback"])
 @pytest.mark.usefixtures("spark_with_kafka")
 def test_a_site_on_spark_fetches_no_token_for_a_batch(cluster, provider, tmp_path, way):
     package = "org.apache.kafka.common.security.oauthbearer"

@@ -270,7 +270,8 @@ def answers(done):
 
 
 @pytest.mark.spark
-@pytest.mark.parametrize("executors", [1, pytest.param(2, marks=pytest.mark.soak)])
+@pytest.mark.soak
+@pytest.mark.parametrize("executors", [1, 2])
 def test_the_index_travels_to_separate_executors(tmp_path, executors):
     said = answers(python(tmp_path, {}, script(tmp_path, PROGRAM), f"local-cluster[{executors},1,1100]"))
     assert len(said["folders"]) == executors, "each executor has a folder of its own"

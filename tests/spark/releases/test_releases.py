@@ -104,7 +104,7 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
         pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak),
         ("be2618e", "0.4.0"),
         pytest.param("49b9b82", "0.5.0", marks=pytest.mark.soak),  # test_shared_joins.py has its formats without Spark
-        ("cc5db0b", "0.6.0"),
+        pytest.param("cc5db0b", "0.6.0", marks=pytest.mark.soak),
         ("30c70b4", "0.7.0"),
     ],
 )

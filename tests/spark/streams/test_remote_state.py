@@ -73,6 +73,7 @@ def test_a_new_driver_continues_after_a_crash_at_any_write(tmp_path, monkeypatch
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.soak
 def test_the_checkpoint_stays_bounded_over_500_changes_with_crashes(tmp_path, monkeypatch):
     lake, counts, sizes = MemoryFileSystem(monkeypatch), [], []
     driver = RemoteDriver(tmp_path, JoinSettings(), monkeypatch, 3)
