@@ -44,6 +44,8 @@ class Model:
     """The endpoint of the subscription's only notification."""
     has_spare: bool
     schedule: dict
+    owed_pauses: int = 0
+    """An import judges a row, and then writes. Also a refused row switches its subscription off, in the second step."""
 
     def apply(self, kind, fields):
         """Whether an edit succeeds."""
@@ -57,9 +59,14 @@ class Model:
                 self.has_spare = False
             case "put" | "import":
                 is_registered = self._register((known or NEW) | fields)
-                if kind == "import" and known and not is_registered and fields.get("paused"):
-                    known["paused"] = True  # also a refused row switches its subscription off
+                self.owed_pauses += owes_pause(kind, fields, is_registered)
                 return is_registered
+            case "switch off":
+                if not self.owed_pauses:
+                    return False
+                self.owed_pauses -= 1
+                if known:
+                    known["paused"] = True
             case _ if known is None:
                 return False
             case "delete":
@@ -76,6 +83,10 @@ class Model:
             self.waits_at = fields["endpoint"] or self.waits_at
         self.subscription = fields
         return True
+
+
+def owes_pause(kind, fields, succeeded):
+    return kind == "import" and not succeeded and fields.get("paused", False)
 
 
 def random_edit(random):
@@ -120,7 +131,8 @@ def observed(user, service):
 
 
 def is_serial(before, answered, after):
-    for order in permutations(answered):
+    pauses = [(("switch off", {}), True) for edit, succeeded in answered if owes_pause(*edit, succeeded)]
+    for order in permutations(answered + pauses):
         model = deepcopy(before)
         if all(model.apply(*edit) == succeeded for edit, succeeded in order) and model == after:
             return True

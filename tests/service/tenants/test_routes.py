@@ -133,15 +133,21 @@ class Tour:
             (method,) = route.methods - {"HEAD"}
             statuses[f"{method} {route.path}"] = self.call(caller, route, key)
             if caller.tenant == "other" and method != "GET":
-                self._clear(User(self._site, self.key_of(caller)))
+                self._clear(caller)
+            elif caller.tenant == VICTIM and caller in OWNERS and method != "GET":
+                self._clear(caller, OPERATORS)  # it may give the operator's names to objects of its own
         return statuses
 
-    def _clear(self, user):
-        account = self._site.service.account("other")
+    def _clear(self, caller, mark=""):
+        """Delete the tenant's own subscriptions and endpoints whose ids contain the mark."""
+        user = User(self._site, self.key_of(caller))
+        account = self._site.service.account(caller.tenant)
         for each in account.subscriptions():
-            user.ask("DELETE", f"/v1/subscriptions/{quote(each.subscription.subscription_id, safe='')}")
+            if mark in each.subscription.subscription_id:
+                user.ask("DELETE", f"/v1/subscriptions/{quote(each.subscription.subscription_id, safe='')}")
         for each in account.endpoints():
-            user.ask("DELETE", f"/v1/endpoints/{each.endpoint_id}?discard=true")
+            if mark in each.endpoint_id:
+                user.ask("DELETE", f"/v1/endpoints/{each.endpoint_id}?discard=true")
 
 
 def around(found, text):
