@@ -65,6 +65,21 @@ def test_a_passage_has_whole_words_of_one_block_and_offsets_in_characters():
     assert found.hits[2].passage[found.hits[2].start : found.hits[2].end] == "therapies"
 
 
+def test_hits_read_words_with_parts_as_matching_does():
+    """The phrase has one word whole and one in parts, so it is absent."""
+    broker = Broker(hits=True)
+    broker.register("s", f"{S}(/t, 'cells -\"G12C BRAFV600E\"')")
+    (found,) = broker.publish("<t>KRAS<sup>G12C</sup> BRAF<sup>V600E</sup> cells</t>")
+    assert [hit.term for hit in found.hits] == ["cells"]
+
+
+def test_a_passage_marks_a_unit_without_the_word_behind_it():
+    broker = Broker(hits=True)
+    broker.register("s", f"{S}(/t, 'm2 g')")
+    (found,) = broker.publish("<t>18 m²g</t>")
+    assert {hit.term: hit.passage[hit.start : hit.end] for hit in found.hits} == {"m2": "m²", "g": "g"}
+
+
 def population(**options):
     broker = Broker(**options)
     broker.register("owl", f"//i[{S}(d, 'owl')]")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import pickle
 import subprocess
 import sys
@@ -58,7 +59,11 @@ def processes():
     commands = [[sys.executable, "-c", ROUTERS, *path] for path in ([str(built(LAST_RELEASE))], [])]
     with ExitStack() as stack:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        yield [stack.enter_context(subprocess.Popen(command, **pipes)) for command in commands]
+        # `os.environ` lacks the variable that allows misleading queries, which the release does not know.
+        yield [
+            stack.enter_context(subprocess.Popen(command, env=variables, **pipes))
+            for command, variables in zip(commands, (os.environ, None), strict=True)
+        ]
 
 
 def _call(process, *call):

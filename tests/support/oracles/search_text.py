@@ -21,6 +21,8 @@ _WORD = re.compile(rf"([{_IDEOGRAPHS}]|[^\W_{_IDEOGRAPHS}]+)([+#]*)")
 _WORD_OF_TERM = re.compile(r"([^\W_]+(?:(?<!\d)\?+(?!\d)[^\W_]+)*)(?:(\*|[+#]++)(?![^\W_]))?")
 _NO_UNIT = re.compile(r"[A-Z]m[²³]")
 """Here the superscript separates words, unlike that of `km²`."""
+_AFTER_UNIT = re.compile(r"(?<=[²³])\w")
+"""An exponent ends its word, as in `m²g`."""
 _ENTITY = re.compile(r"&#?\w+;")
 
 
@@ -40,6 +42,8 @@ def _fold(text: str) -> tuple[str, Sequence[int]]:
     if text.isascii():
         return text.lower(), range(len(text) + 1)
     pieces = list(map(_folded, text))
+    for unit in _AFTER_UNIT.finditer(text):
+        pieces[unit.start()] = " " + pieces[unit.start()]
     return "".join(pieces), [*(at for at, piece in enumerate(pieces) for _ in piece), len(text)]
 
 
@@ -139,12 +143,13 @@ class Text:
             yield Word(letters, word.symbols if end == word.end else "", word.number, start, end)
 
     def occurrences(self, term: str) -> set[Occurrence]:
-        """Where a word or phrase stands. Without wildcards and symbols, it reads all words whole or all by parts."""
+        """Where a word or phrase stands. Without symbols and inner wildcards, it reads all words whole or in parts."""
         patterns = _patterns(term)
         if not all(pattern.beginning in self._folded for pattern in patterns):
             return set()
         readings = [self.blocks_by_parts, self.blocks] if self._edges else [self.blocks]
-        may_mix = any("." in pattern.letters.pattern or pattern.symbols for pattern in patterns)
+        may_mix = any(pattern.symbols for pattern in patterns)
+        may_mix |= "." in " ".join(pattern.letters.pattern for pattern in patterns).removesuffix(".*")
         return {
             Occurrence(run[0].start, run[-1].end + len(patterns[-1].symbols), block, run[0].number, run[-1].number)
             for allowed in ([readings] if may_mix else [[reading] for reading in readings])

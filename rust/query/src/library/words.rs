@@ -132,7 +132,7 @@ fn ends_run(found: char) -> bool {
         || is_superscript(found)
 }
 
-fn is_superscript(found: char) -> bool {
+pub(crate) fn is_superscript(found: char) -> bool {
     matches!(found, '⁰' | '¹' | '²' | '³' | '⁴'..='⁹')
 }
 

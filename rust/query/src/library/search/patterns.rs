@@ -258,19 +258,34 @@ pub(super) fn occurrences(
     Ok(found)
 }
 
+/// How an occurrence has read the words that have parts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reading {
+    Undecided,
+    Whole,
+    InParts,
+}
+
 /// The earliest end of an occurrence that begins at `start`.
+///
+/// A pattern that is not checked keeps to one [`Reading`], as it does where it is looked for as a substring.
 fn end_of(words: &str, start: usize, pattern: &str, meter: &mut Meter) -> Outcome<Option<usize>> {
     let bytes = words.as_bytes();
     // For each way to read the words so far: where the next word begins, and where the last one has ended.
-    let mut ways = SmallVec::<(usize, usize), 2>::from_iter([(start, start)]);
+    let mut ways = SmallVec::<(usize, usize, Reading), 2>::from_iter([(start, start, Reading::Undecided)]);
     for word in words_of(pattern) {
-        for (at, _) in std::mem::take(&mut ways) {
+        for (at, _, so_far) in std::mem::take(&mut ways) {
             let Some(part_end) = bytes.get(at..).and_then(|rest| memchr2(b' ', PART_BYTE, rest)) else { continue };
-            let has_parts = bytes[at + part_end] == PART_BYTE && bytes[..at].ends_with(b" ");
+            let begins_word = bytes[..at].ends_with(b" ");
+            let has_parts = bytes[at + part_end] == PART_BYTE && begins_word;
             let word_end = has_parts.then(|| memchr(b' ', &bytes[at..])).flatten();
-            for length in [Some(part_end), word_end].into_iter().flatten() {
+            let of_part = if has_parts || !begins_word { Reading::InParts } else { so_far };
+            for (length, reading) in [(Some(part_end), of_part), (word_end, Reading::Whole)] {
+                let is_allowed = reading == so_far || so_far == Reading::Undecided || is_checked(pattern);
+                let Some(length) = length.filter(|_| is_allowed) else { continue };
                 meter.charge_text(length)?;
-                ways.extend(word.length_in(&words[at..at + length]).map(|found| (at + length + 1, at + found)));
+                let found = word.length_in(&words[at..at + length]);
+                ways.extend(found.map(|found| (at + length + 1, at + found, reading)));
             }
         }
         if ways.is_empty() {
@@ -279,5 +294,5 @@ fn end_of(words: &str, start: usize, pattern: &str, meter: &mut Meter) -> Outcom
         ways.sort_unstable();
         ways.dedup();
     }
-    Ok(ways.first().map(|(_, end)| *end))
+    Ok(ways.first().map(|(_, end, _)| *end))
 }

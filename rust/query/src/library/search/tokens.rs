@@ -10,7 +10,7 @@
 //! `KRAS<sup>G12C</sup> CD4+` gives ` krasg12c cd4 `, ` kras g12c cd4 ` and the [marked words](push_marked_words).
 
 use super::visible::{BREAK, PART};
-use crate::library::words::{Role, role, words};
+use crate::library::words::{Role, is_superscript, role, words};
 use std::iter::once;
 use std::ops::Range;
 use unicode_normalization::UnicodeNormalization;
@@ -253,12 +253,13 @@ fn piece_length(text: &str) -> usize {
         _ => false,
     };
     let Some(first) = text.chars().next() else { return 0 };
-    let mut has_sign = false;
+    // No letter follows a superscript within its word.
+    let mut is_raised = false;
     let mut goes_on = |next: char| {
         let is_sign = matches!(next, '⁺' | '⁻');
         let is_in_word =
-            is_letter(next) && is_hangul(first) == is_hangul(next) && !(has_sign && role(next) == Role::Letter);
-        has_sign |= is_sign;
+            is_letter(next) && is_hangul(first) == is_hangul(next) && !(is_raised && role(next) == Role::Letter);
+        is_raised |= is_sign || is_superscript(next);
         matches!(role(next), Role::Mark | Role::Ignored) || is_letter(first) && (is_in_word || is_sign)
     };
     text.char_indices().skip(1).find(|(_, next)| !goes_on(*next)).map_or(text.len(), |(at, _)| at)
