@@ -66,7 +66,7 @@ fn transformation(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<D
             for filter in filters {
                 let root = filter.query().root;
                 let mut builder = QueryBuilder { cells: filter.cells, constants: filter.constants };
-                let compiled = Compiled::new(&mut builder, root, &found.symbols);
+                let compiled = Compiled::new(&mut builder, root, &mut found.symbols);
                 found.add(&compiled.query(), compiled.constants());
             }
         }
@@ -90,7 +90,7 @@ fn join(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Decomposed,
             Ok(root) => {
                 // An absence also needs the possible partners whose values it cannot read.
                 let root = if query.is_absence() { sardonyx_join::relaxed(parser.builder(), root) } else { root };
-                let compiled = Compiled::new(parser.builder(), root, &found.symbols);
+                let compiled = Compiled::new(parser.builder(), root, &mut found.symbols);
                 found.add(&compiled.query(), compiled.constants());
             }
             // A block is longer as one expression than its paths are.

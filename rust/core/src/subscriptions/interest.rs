@@ -129,10 +129,10 @@ fn transformation(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<I
     if let Some(condition) = is_core.then(|| written(&filters, &symbols, limits)).flatten() {
         return Ok(Interest { condition: Some(condition), sharper: None, needs, split });
     }
-    let weakened = |target| {
+    let mut weakened = |target| {
         let each = filters.iter().map(|filter| {
             let mut builder = filter.clone();
-            let compiled = Compiled::new(&mut builder, whole(filter).root, &symbols);
+            let compiled = Compiled::new(&mut builder, whole(filter).root, &mut symbols);
             weaken(compiled.query(), compiled.constants(), &symbols, target)
         });
         written(&each.collect::<Option<Vec<_>>>()?, &symbols, limits)
@@ -165,7 +165,7 @@ fn join(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest, R
     // An absence also needs the possible partners whose values it cannot read.
     let mut builder = compiled.builder.clone();
     let root = if query.is_absence() { sardonyx_join::relaxed(&mut builder, compiled.source) } else { compiled.source };
-    let compiled = Compiled::new(&mut builder, root, &symbols);
+    let compiled = Compiled::new(&mut builder, root, &mut symbols);
     let weakened =
         |target| written(&[weaken(compiled.query(), compiled.constants(), &symbols, target)?], &symbols, limits);
     Ok(Interest::of(weakened(Target::Core), weakened(Target::Extended)))

@@ -164,9 +164,26 @@ impl UnselectiveForms<'_> {
     }
 }
 
-impl Screen for (&UnselectiveForms<'_>, &Segment) {
+/// Suspects the signatures of one segment whose forms may have a large group.
+struct FormScreen<'v> {
+    forms: &'v UnselectiveForms<'v>,
+    segment: &'v Segment,
+    /// Whether any alternative is suspected, which makes all split signatures so.
+    suspects_alternatives: Option<bool>,
+}
+
+impl Screen for FormScreen<'_> {
     fn suspects(&mut self, signature: &Signature) -> bool {
-        self.1.forms_of(signature).any(|form| self.0.unselective_groups(form).is_some())
+        let view = self.segment.view();
+        let is_suspected = |signature: &Signature| {
+            self.segment.forms_of(signature).any(|form| self.forms.unselective_groups(form).is_some())
+        };
+        if !signature.is_split {
+            return is_suspected(signature);
+        }
+        *self.suspects_alternatives.get_or_insert_with(|| {
+            view.indexed_signatures().any(|other| other.number >= view.signature_count() && is_suspected(&other))
+        })
     }
 
     fn stands_out(&mut self, _: &Signature, _: u32) -> bool {
@@ -206,10 +223,11 @@ impl View {
     fn count_filters(&self, ids: &[&str], census: &mut Census<'_>) {
         let (forms, prefix) = (UnselectiveForms { filters: &self.filters, known: RefCell::default() }, census.prefix);
         let mut keys: HashMap<(*const Segment, u32, u64), Option<UnselectiveKey>, FixedState> = HashMap::default();
-        for Suspect { place, segment, subscription } in self.suspects(ids, |segment| (&forms, segment)) {
-            let view = segment.view();
-            let row = view.row_of(subscription);
-            let signature = view.signature_of(row);
+        let suspects = self.suspects(ids, |segment| FormScreen { forms: &forms, segment, suspects_alternatives: None });
+        let indexed_rows = suspects.into_iter().flat_map(|Suspect { place, segment, subscription }| {
+            segment.indexed_rows(subscription).into_iter().map(move |(signature, row)| (place, segment, signature, row))
+        });
+        for (place, segment, signature, row) in indexed_rows {
             for form in segment.forms_of(&signature) {
                 if !census.is_reported(form)
                     && let Some(groups) = forms.unselective_groups(form)

@@ -1,13 +1,14 @@
 //! The planner of the index: chooses the access predicate, guards, structural join and circuit of each signature.
 //!
 //! Access predicates are ranked first by their kind of test, as in Tian et al. (section 3.2), but with substring tests
-//! in front beside the equalities. Ties are broken by exactness, and then by the number of distinct constants in a
-//! sample of the rows. The remaining atoms become guards. A plan affects only speed: whatever it leaves undecided is
+//! in front beside the equalities. Ties are broken by exactness, and then by the estimated share of documents that
+//! pass (`selectivity.rs`). The remaining atoms become guards. A plan affects only speed: whatever it leaves undecided is
 //! evaluated later.
 
 use super::builder::SegmentBuilder;
 use super::groups::GroupPlan;
 use super::live_rows::SignatureRows;
+use super::selectivity::{LookUps, Selectivities};
 use super::structural_joins::JoinProgram;
 use crate::parallel::map_chunks;
 use crate::paths::LinearPath;
@@ -29,7 +30,7 @@ use std::hash::BuildHasher;
 const DISTINCT_SAMPLE: usize = 4096;
 /// Fewer rows say nothing about the distribution of a column. Nor do they repay computing a value at every node of a
 /// path.
-pub(super) const MIN_SAMPLE: usize = 8;
+const MIN_SAMPLE: usize = 8;
 /// If this many rows share an access constant on average, columnar evaluation is faster than checks.
 const MAX_CHECKED_RUN: usize = 4;
 /// From this size on, treating half of the rows as single candidates costs more than a columnar scan of all rows.
@@ -85,12 +86,13 @@ pub(super) struct StructuralJoin {
 }
 
 impl SegmentBuilder {
-    /// Plans all signatures in parallel, and returns the plans in signature order. The plan of a grouped signature is empty.
-    pub(super) fn access_plans(&self, rows: &SignatureRows, groups: &GroupPlan) -> Vec<AccessPlan> {
+    /// Plans all signatures in parallel, and returns the plans in signature order. The plan of a grouped or split
+    /// signature is empty.
+    pub(super) fn access_plans(&self, rows: &SignatureRows, groups: &GroupPlan, selectivities: &Selectivities) -> Vec<AccessPlan> {
         let mut demand = ComputedDemand::default();
         let mut plans: Vec<AccessPlan> = map_chunks(self.signatures.len(), SIGNATURES_PER_TASK, |numbers| {
-            let posted_rows = |number: usize| if groups.of(number).is_some() { &[] } else { rows.rows(number) };
-            numbers.map(|number| self.choose(number, posted_rows(number), &demand)).collect()
+            let posted_rows = |number: usize| if groups.of(number).is_some() { &[] } else { self.indexed_rows(rows, number) };
+            numbers.map(|number| self.choose(number, posted_rows(number), &demand, selectivities)).collect()
         });
         for (number, plan) in plans.iter().enumerate() {
             plan.computed_hashes.iter().for_each(|value| *demand.entry(*value).or_default() += rows.rows(number).len());
@@ -103,14 +105,14 @@ impl SegmentBuilder {
         };
         let replanned: Vec<usize> = (0..plans.len()).filter(is_shared).collect();
         let better: Vec<AccessPlan> = map_chunks(replanned.len(), SIGNATURES_PER_TASK, |positions| {
-            replanned[positions].iter().map(|number| self.choose(*number, rows.rows(*number), &demand)).collect()
+            replanned[positions].iter().map(|number| self.choose(*number, rows.rows(*number), &demand, selectivities)).collect()
         });
         replanned.into_iter().zip(better).for_each(|(number, plan)| plans[number] = plan);
         plans
     }
 
     /// Plans one signature. The first row stands for all `rows`, since they have the same pattern.
-    fn choose(&self, number: usize, rows: &[u32], demand: &ComputedDemand) -> AccessPlan {
+    fn choose(&self, number: usize, rows: &[u32], demand: &ComputedDemand, selectivities: &Selectivities) -> AccessPlan {
         let signature = &self.signatures[number];
         let query = Query { cells: &self.cells, root: signature.root };
         let unindexed = AccessPlan { number: NO_ACCESS, ..AccessPlan::default() };
@@ -149,11 +151,18 @@ impl SegmentBuilder {
         };
         let mut offered = access_predicates(&pattern);
         let useful = offered.iter().enumerate().filter(|(_, access)| access.atoms.iter().all(|atom| is_useful(atom)));
+        let look_ups = LookUps::of(&query, signature.slots);
+        let share = |atom: &&Atom| match atom.rank().0 {
+            0 | 1 => atom.test.slots().map(|slot| selectivities.share(self, look_ups.at(slot), rows, slot)).sum(),
+            _ => 1.0,
+        };
         let best = useful.min_by_key(|(_, access)| {
             let (kind, inexact, names) = access.rank();
             // Equalities and substrings rank alike: a substring with many constants is more selective than an equality
             // with few.
-            (kind.max(1), inexact, Reverse(self.selectivity(access, rows)), kind, access.has_implied_leaves, names)
+            let share: f64 = if offered.len() > 1 { access.atoms.iter().map(share).sum() } else { 1.0 };
+            // Positive numbers are ordered like their bits.
+            (kind.max(1), inexact, share.to_bits(), kind, access.has_implied_leaves, names)
         });
         let Some((best, _)) = best else { return AccessPlan { computed_hashes, circuit: circuit(None), ..unindexed } };
         // Consider every offer, since a small signature may skip a look-up that it would use with more rows. A constant
@@ -244,14 +253,6 @@ impl SegmentBuilder {
         !matches!(access.test, AtomTest::Range(..))
             && excluded.fold(1, usize::saturating_mul) >= MIN_LONG_RUN
             && self.distinct(access, rows).max(1) * MIN_LONG_RUN <= rows.len().min(DISTINCT_SAMPLE)
-    }
-
-    /// Scores an access predicate higher the fewer rows a hit selects: few atoms, each with many distinct constants.
-    /// Returns 0 if there is no estimate.
-    fn selectivity(&self, access: &AccessPredicate, rows: &[u32]) -> u64 {
-        let sample = rows.len().min(DISTINCT_SAMPLE);
-        let share = |distinct| share_of_constant(distinct, sample);
-        (sample as f64 / self.distinct_constants(access, rows).map(share).sum::<f64>()) as u64
     }
 
     fn distinct_constants(&self, access: &AccessPredicate, rows: &[u32]) -> impl Iterator<Item = usize> {

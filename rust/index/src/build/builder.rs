@@ -16,7 +16,7 @@ use crate::segment::labels::{Labels, NONE as NO_PREFIXES};
 use crate::segment::predicates::{RowRun, StringPool};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
+use hashbrown::hash_table;
 use sardonyx_query::ir::cells::{Cell, Constant, ConstantRef, ExprId, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::{Symbol, SymbolTable, Symbols};
 use std::hash::BuildHasher;
@@ -37,12 +37,17 @@ pub(super) struct PendingSignature {
     pub(super) differing_computed_slots: u64,
     /// See [`Signature::plain`](crate::Signature::plain).
     pub(super) plain: bool,
+    pub(super) has_or: bool,
+    /// Whether its rows are alternatives of split filters. Such a signature has no written form, so `source` is `root`.
+    pub(super) is_alternative: bool,
+    /// See [`Signature::is_split`](crate::Signature::is_split).
+    pub(super) is_split: bool,
 }
 
 impl PendingSignature {
     /// The identity of the signature, apart from the constants inside computed values.
-    pub(super) fn family(&self) -> (ExprId, ExprId, u32, u64) {
-        (self.root, self.source, self.slots, self.class)
+    pub(super) fn family(&self) -> (ExprId, ExprId, u32, u64, bool, bool) {
+        (self.root, self.source, self.slots, self.class, self.is_alternative, self.is_split)
     }
 }
 
@@ -53,6 +58,7 @@ pub(super) struct InternedForm {
     root: ExprId,
     source: ExprId,
     traits: FormTraits,
+    is_alternative: bool,
 }
 
 impl InternedForm {
@@ -77,6 +83,13 @@ pub(super) struct PendingRow {
     pub(super) values: u32,
 }
 
+/// The row of one alternative of a subscription.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Entry {
+    pub(super) row: u32,
+    pub(super) subscription: u32,
+}
+
 /// The mutable form of a segment, into which registration and merging insert subscriptions.
 ///
 /// Cells, strings, signatures and rows are each stored once, and numbered in order of arrival. Inserting an id again
@@ -93,6 +106,8 @@ pub struct SegmentBuilder {
     pub(super) ids: StringPool,
     /// The row of each subscription, indexed like `ids`.
     pub(super) subscription_rows: Vec<u32>,
+    /// Empty until [`Self::freeze`] splits filters.
+    pub(super) entries: Vec<Entry>,
     pub(super) streams: Labels,
     /// The namespace bindings of each filter, kept for printing the filter again.
     pub(super) prefixes: Labels,
@@ -155,7 +170,7 @@ impl SegmentBuilder {
         constants: &[Constant],
     ) -> Result<(), CapacityError> {
         let mut builder = QueryBuilder { cells: cells.to_vec(), constants: constants.to_vec() };
-        let compiled = Compiled::new(&mut builder, root, &self.symbols);
+        let compiled = Compiled::new(&mut builder, root, &mut self.symbols);
         let form = self.intern_form(&compiled.builder.cells, root, compiled.normal.root);
         self.insert_form(id, stream, NO_PREFIXES, form, compiled.constants().iter().map(Constant::as_ref))
     }
@@ -270,9 +285,16 @@ impl SegmentBuilder {
         form
     }
 
+    /// Interns the cells of an alternative, the last of which is its root.
+    pub(super) fn intern_alternative(&mut self, cells: &[Cell]) -> InternedForm {
+        let root = cells.len() as ExprId - 1;
+        InternedForm { is_alternative: true, ..self.intern_form(cells, root, root) }
+    }
+
     /// The form of a filter whose cells are interned.
     fn form(&mut self, source: ExprId, root: ExprId) -> InternedForm {
-        InternedForm { root, source, traits: self.cell_traits.of(Query { cells: &self.cells, root }) }
+        let traits = self.cell_traits.of(Query { cells: &self.cells, root });
+        InternedForm { root, source, traits, is_alternative: false }
     }
 
     /// Combines the [`constant_class`] of all constants, so that rows with different patterns get different signatures.
@@ -289,11 +311,11 @@ impl SegmentBuilder {
         class
     }
 
-    fn intern_signature(&mut self, form: InternedForm, values: &[StoredConstant]) -> u32 {
-        let InternedForm { root, source, traits: FormTraits { plain, computed_slots, .. } } = form;
+    pub(super) fn intern_signature(&mut self, form: InternedForm, values: &[StoredConstant]) -> u32 {
+        let InternedForm { root, source, traits: FormTraits { plain, has_or, computed_slots, .. }, is_alternative } = form;
         let (slots, class) = (values.len() as u32, self.class(&form, values));
         let (signatures, hasher) = (&self.signatures, &self.hasher);
-        let family = (root, source, slots, class);
+        let family = (root, source, slots, class, is_alternative, false);
         let is_same = |number: &u32| {
             let known = &signatures[*number as usize];
             known.family() == family && known.computed_constants.iter().copied().eq(form.computed_constants(values))
@@ -308,8 +330,8 @@ impl SegmentBuilder {
             is_same,
             hash,
         ) {
-            Entry::Occupied(known) => *known.get(),
-            Entry::Vacant(vacant) => {
+            hash_table::Entry::Occupied(known) => *known.get(),
+            hash_table::Entry::Vacant(vacant) => {
                 let number = self.signatures.len() as u32;
                 vacant.insert(number);
                 let computed_constants = form.computed_constants(values).collect();
@@ -323,6 +345,9 @@ impl SegmentBuilder {
                     computed_slots,
                     differing_computed_slots,
                     plain,
+                    has_or,
+                    is_alternative,
+                    is_split: false,
                 };
                 self.signatures.push(signature);
                 number
@@ -330,7 +355,7 @@ impl SegmentBuilder {
         }
     }
 
-    fn intern_row(&mut self, signature: u32, values: &[StoredConstant]) -> u32 {
+    pub(super) fn intern_row(&mut self, signature: u32, values: &[StoredConstant]) -> u32 {
         let hash = self.hasher.hash_one((signature, values));
         let (all_values, rows) = (&self.values, &self.rows);
         let values_of = |row: PendingRow| &all_values[row.values as usize..row.values as usize + values.len()];
@@ -357,6 +382,12 @@ impl SegmentBuilder {
         }
         self.streams.set(number, stream);
         self.prefixes.set(number, prefixes);
+    }
+
+    /// Whether so many more rows, constants and cells fit into the segment.
+    pub(super) fn has_room(&self, rows: usize, constants: usize, cells: usize) -> bool {
+        self.rows.len() + rows <= RowRun::MAX_ROWS
+            && (self.values.len() + constants).max(self.cells.len() + cells) <= u32::MAX as usize
     }
 
     fn check_capacity(&self) -> Result<(), CapacityError> {

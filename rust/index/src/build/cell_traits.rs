@@ -2,7 +2,7 @@
 //! cells that a filter adds. Filters from a form differ as a whole, but consist of conditions that were seen before.
 
 use crate::pattern::{compared_computed_slots, count_limit_slots, depends_on_constants};
-use sardonyx_query::ir::cells::{ExprId, Query};
+use sardonyx_query::ir::cells::{Expr, ExprId, Query};
 use sardonyx_query::ir::semantics::{MAX_PLAIN_CELLS, is_plain_cell};
 
 /// The facts about one cell together with all cells below it.
@@ -11,6 +11,7 @@ struct Traits {
     /// The number of cells as a tree, up to the greatest `u16`.
     size: u16,
     are_cells_plain: bool,
+    has_or: bool,
     splits_by_class: bool,
     /// Whether a cell contributes to the sets of slots in [`FormTraits`].
     has_slots: bool,
@@ -21,6 +22,8 @@ struct Traits {
 pub(super) struct FormTraits {
     /// See [`Signature::plain`](crate::Signature::plain).
     pub(super) plain: bool,
+    /// Whether it has an `or` or a union.
+    pub(super) has_or: bool,
     /// Whether constants of different [`constant_class`](crate::pattern::constant_class) must not share a signature.
     pub(super) splits_by_class: bool,
     /// The slots of the numbers whose class matters, from [`count_limit_slots`].
@@ -39,9 +42,9 @@ impl CellTraits {
         for id in self.0.len() as ExprId..=query.root {
             self.add(&query, id);
         }
-        let Traits { size, are_cells_plain, splits_by_class, has_slots } = self.0[query.root as usize];
+        let Traits { size, are_cells_plain, has_or, splits_by_class, has_slots } = self.0[query.root as usize];
         let plain = are_cells_plain && usize::from(size) <= MAX_PLAIN_CELLS;
-        let mut form = FormTraits { plain, splits_by_class, count_limit_slots: 0, computed_slots: 0 };
+        let mut form = FormTraits { plain, has_or, splits_by_class, count_limit_slots: 0, computed_slots: 0 };
         let mut open = Vec::from_iter(has_slots.then_some(query.root));
         while let Some(id) = open.pop() {
             form.count_limit_slots |= count_limit_slots(&query, id);
@@ -58,6 +61,7 @@ impl CellTraits {
         let mut traits = Traits {
             size: 1,
             are_cells_plain: is_plain_cell(*query, id),
+            has_or: matches!(query.as_expr(id), Some(Expr::Or(..) | Expr::Union(..))),
             splits_by_class: depends_on_constants(query, id),
             has_slots: count_limit_slots(query, id) | compared_computed_slots(query, id) != 0,
         };
@@ -65,6 +69,7 @@ impl CellTraits {
             let below = self.0[child as usize];
             traits.size = traits.size.saturating_add(below.size);
             traits.are_cells_plain &= below.are_cells_plain;
+            traits.has_or |= below.has_or;
             traits.splits_by_class |= below.splits_by_class;
             traits.has_slots |= below.has_slots;
             child

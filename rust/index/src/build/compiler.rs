@@ -38,7 +38,7 @@ pub struct Compiled<'c> {
 
 impl<'c> Compiled<'c> {
     /// Normalises the parsed filter whose root is `source`.
-    pub fn new(builder: &'c mut QueryBuilder, source: ExprId, symbols: &dyn SymbolTable) -> Compiled<'c> {
+    pub fn new(builder: &'c mut QueryBuilder, source: ExprId, symbols: &mut dyn SymbolTable) -> Compiled<'c> {
         let normal = normalise(builder, source, symbols);
         Compiled { builder, source, normal }
     }

@@ -15,8 +15,8 @@ fn slots_of(bits: u64) -> impl Iterator<Item = usize> {
 }
 
 impl SegmentBuilder {
-    /// Moves the rows of each large family into one of its signatures.
-    pub(super) fn merge_families(&mut self) {
+    /// Moves the rows of each large family into one of its signatures. Returns whether there was such a family.
+    pub(super) fn merge_families(&mut self) -> bool {
         let family = |number: &u32| self.signatures[*number as usize].family();
         let has_computed_constants = |number: &u32| !self.signatures[*number as usize].computed_constants.is_empty();
         let mut members: Vec<u32> = (0..self.signatures.len() as u32).filter(has_computed_constants).collect();
@@ -28,7 +28,7 @@ impl SegmentBuilder {
             merged.push((members.to_vec(), self.differing_slots(members)));
         }
         if merged.is_empty() {
-            return;
+            return false;
         }
         let mut targets: Vec<u32> = (0..self.signatures.len() as u32).collect();
         for (members, differing) in merged {
@@ -36,6 +36,7 @@ impl SegmentBuilder {
             self.signatures[members[0] as usize].differing_computed_slots = differing;
         }
         self.rows.iter_mut().for_each(|row| row.signature = targets[row.signature as usize]);
+        true
     }
 
     /// The bit set of the computed slots in which the signatures `members` differ.

@@ -14,6 +14,7 @@ use super::circuits::{CircuitWriter, ResolvedCircuit};
 use super::groups::GroupPlan;
 use super::live_rows::SignatureRows;
 use super::postings::{KeyedJoin, NO_JOIN, PostingKey, PostingsWriter, ProbeKeys, existence_key};
+use super::selectivity::Selectivities;
 use crate::parallel::run_both;
 use crate::paths::{Edge, PathSuffix, TrieBuilder, TrieNode};
 use crate::pattern::{Atom, AtomTest, ComputedValue};
@@ -25,7 +26,7 @@ use crate::segment::predicates::{NO_POSTING, ProbeKind, RangeList, RowRun, hash_
 use crate::segment::table::{SignatureConstants, Table};
 use crate::segment::zones::{self, MIN_ZONED_ROWS, ZONE_ROWS};
 use crate::segment::{
-    GROUPED, INEXACT_MEMBERS, LOOKED_UP, NARROW, NO_ACCESS, NO_ZONES, PLAIN, Segment, SignatureRecord, write_symbols,
+    GROUPED, INEXACT_MEMBERS, LOOKED_UP, NARROW, NO_ACCESS, NO_ZONES, PLAIN, SPLIT, Segment, SignatureRecord, write_symbols,
     write_texts,
 };
 use sardonyx_query::ir::cells::{Cell, NONE, Query};
@@ -136,17 +137,22 @@ struct RowLayout {
     /// Maps the builder's row numbers to the final ones.
     row_numbers: Vec<u32>,
     row_count: u32,
+    /// The number of signatures that precede those of the alternatives.
+    written_signatures: u64,
 }
 
 impl SegmentBuilder {
     /// Indexes the collected subscriptions. Subscriptions are renumbered, so find them in the segment by id.
     pub fn freeze(mut self) -> Segment {
-        self.merge_families();
-        let by_signature = self.rows_by_signature();
+        let written_rows = self.rows_by_signature();
+        let selectivities = Selectivities::new(&self, &written_rows);
+        self.split_alternatives(&written_rows, &selectivities);
+        let has_merged = self.merge_families();
+        let by_signature = if has_merged || !self.entries.is_empty() { self.rows_by_signature() } else { written_rows };
         let mut trie = TrieBuilder::default();
         let mut computed = ComputedValuesWriter::default();
         let groups = GroupPlan::new(&self, &by_signature);
-        let access_plans = self.access_plans(&by_signature, &groups).into_iter().enumerate();
+        let access_plans = self.access_plans(&by_signature, &groups, &selectivities).into_iter().enumerate();
         let mut plans: Vec<ResolvedPlan> = access_plans
             .map(|(number, access_plan)| {
                 let query = Query { cells: &self.cells, root: self.signatures[number].root };
@@ -188,7 +194,7 @@ impl SegmentBuilder {
             let mut writer = ImageWriter::default();
             let (bytes, offsets, slots) = strings.freeze();
             let longest = offsets.windows(2).map(|pair| u64::from(pair[1] - pair[0])).max().unwrap_or(0);
-            writer.add(Section::Facts, vec![longest, UNICODE_VERSION]);
+            writer.add(Section::Facts, vec![longest, UNICODE_VERSION, layout.written_signatures]);
             writer.add(Section::StringBytes, bytes);
             writer.add(Section::StringOffsets, offsets);
             writer.add(Section::StringSlots, slots);
@@ -231,14 +237,17 @@ impl SegmentBuilder {
         order.sort_by_cached_key(|number| {
             let plan = &plans[*number];
             let first = self.rows[by_signature.rows(*number)[0] as usize];
-            plan.atoms
+            let locality = plan
+                .atoms
                 .first()
-                .map(|atom| (suffixes[atom.0 as usize], self.posting_key(first, atom, equal_numbers).locality()))
+                .map(|atom| (suffixes[atom.0 as usize], self.posting_key(first, atom, equal_numbers).locality()));
+            (self.signatures[*number].is_alternative, locality)
         });
         let mut layout = RowLayout {
             records: Vec::with_capacity(order.len() + 1),
             columns: Vec::with_capacity(self.values.len() / 2),
             row_numbers: vec![0; self.rows.len()],
+            written_signatures: order.partition_point(|number| !self.signatures[*number].is_alternative) as u64,
             ..RowLayout::default()
         };
         let (mut keyed_rows, mut columns): (Vec<KeyedRow>, Vec<StoredConstant>) = Default::default();
@@ -250,7 +259,8 @@ impl SegmentBuilder {
             keyed_rows
                 .extend(by_signature.rows(builder_number).iter().map(|row| self.keyed_row(*row, plan, equal_numbers)));
             sort_rows(&mut keyed_rows);
-            let has_zones = keyed_rows.len() >= MIN_ZONED_ROWS && signature.slots > 0 && grouped.is_none();
+            let is_posted = grouped.is_none() && !signature.is_split;
+            let has_zones = keyed_rows.len() >= MIN_ZONED_ROWS && signature.slots > 0 && is_posted;
             self.fill_columns(&keyed_rows, signature.slots, &mut columns);
             if has_zones && self.arrange(&mut keyed_rows, signature, &columns) {
                 self.fill_columns(&keyed_rows, signature.slots, &mut columns);
@@ -267,6 +277,7 @@ impl SegmentBuilder {
                 zone: if has_zones { layout.zones.len() as u32 } else { NO_ZONES },
                 access_number: key_slot.unwrap_or(plan.access_number),
                 flags: if signature.plain { PLAIN } else { 0 }
+                    | if signature.is_split { SPLIT } else { 0 }
                     | if is_narrow { NARROW } else { 0 }
                     | if plan.is_looked_up || key_slot.is_some() { LOOKED_UP } else { 0 }
                     | grouped.map_or(0, |grouped| if grouped.is_exact { GROUPED } else { GROUPED | INEXACT_MEMBERS }),
@@ -274,7 +285,7 @@ impl SegmentBuilder {
             for (row, final_row) in keyed_rows.iter().zip(layout.row_count..) {
                 layout.row_numbers[row.row as usize] = final_row;
             }
-            if grouped.is_none() {
+            if is_posted {
                 self.post_rows(&keyed_rows, number as u32, plan, equal_numbers, &mut layout);
             }
             if has_zones {
@@ -467,22 +478,30 @@ impl SegmentBuilder {
         }
     }
 
-    /// Renumbers the subscriptions in row order, and writes their ids, streams and namespace bindings.
+    /// Renumbers the subscriptions and entries in row order, and writes their ids, streams, namespace bindings and owners.
     fn write_subscriptions(&self, row_numbers: &[u32], row_count: u32, writer: &mut ImageWriter) {
         // A counting sort by row, which is stable and takes linear time.
         let mut starts = vec![0u32; row_count as usize + 1];
-        for row in &self.subscription_rows {
+        let rows = || self.subscription_rows.iter().chain(self.entries.iter().map(|entry| &entry.row));
+        for row in rows() {
             starts[row_numbers[*row as usize] as usize + 1] += 1;
         }
         for at in 0..row_count as usize {
             starts[at + 1] += starts[at];
         }
         let mut next = starts.clone();
-        let mut order = vec![0u32; self.subscription_rows.len()];
-        for (number, row) in self.subscription_rows.iter().enumerate() {
+        let mut order = vec![0u32; self.subscription_rows.len() + self.entries.len()];
+        for (number, row) in rows().enumerate() {
             let position = &mut next[row_numbers[*row as usize] as usize];
             order[*position as usize] = number as u32;
             *position += 1;
+        }
+        let entries = order.split_off(self.subscription_rows.len());
+        if !entries.is_empty() {
+            let mut final_numbers = vec![0u32; order.len()];
+            order.iter().zip(0..).for_each(|(number, final_number)| final_numbers[*number as usize] = final_number);
+            let owner = |entry: u32| final_numbers[self.entries[entry as usize - order.len()].subscription as usize];
+            writer.add(Section::EntryOwners, entries.into_iter().map(owner).collect());
         }
         let mut bytes = Vec::with_capacity(self.ids.byte_count());
         let mut offsets = Vec::with_capacity(order.len() + 1);

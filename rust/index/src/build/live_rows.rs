@@ -14,11 +14,21 @@ impl SignatureRows {
     }
 }
 
+/// At most `limit` evenly spread rows.
+pub(super) fn sample(rows: &[u32], limit: usize) -> impl ExactSizeIterator<Item = u32> {
+    rows.iter().copied().step_by(rows.len().div_ceil(limit))
+}
+
 impl SegmentBuilder {
+    /// The rows of a signature that the index has to find. Those of a split signature are found by their alternatives.
+    pub(super) fn indexed_rows<'r>(&self, by_signature: &'r SignatureRows, signature: usize) -> &'r [u32] {
+        if self.signatures[signature].is_split { &[] } else { by_signature.rows(signature) }
+    }
+
     /// Sorts the rows that still have a subscription by signature, with a counting sort.
     pub(super) fn rows_by_signature(&self) -> SignatureRows {
         let mut live = vec![false; self.rows.len()];
-        for row in &self.subscription_rows {
+        for row in self.subscription_rows.iter().chain(self.entries.iter().map(|entry| &entry.row)) {
             live[*row as usize] = true;
         }
         let live = || live.iter().enumerate().filter(|(_, live)| **live).map(|(row, _)| row);

@@ -8,6 +8,7 @@
 //! `rust/py/src/matchers.rs` chooses the matcher.
 
 mod batch;
+mod alternatives;
 mod bit_set;
 mod collector;
 mod columnar;

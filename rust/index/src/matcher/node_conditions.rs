@@ -2,6 +2,7 @@
 //!
 //! Postings describe paths from the document node, so only columnar evaluation and verification take part.
 
+use super::alternatives::SatisfiedOwners;
 use super::columnar::{ColumnarEvaluator, CommonResults};
 use super::results::append;
 use crate::budget::Budget;
@@ -31,11 +32,11 @@ pub fn match_nodes(
     let allowance = (*remaining / nodes.len().max(1) as u64).saturating_mul(MAX_SHARES);
     let (mut columnar, mut common) = (ColumnarEvaluator::default(), CommonResults::default());
     let (mut satisfied, mut to_verify, mut constants) = (Vec::new(), Vec::new(), Vec::new());
+    let mut owners = SatisfiedOwners::default();
     for node in nodes.iter().copied() {
         let mut budget = Budget::whole(allowance.min(*remaining));
         satisfied.clear();
-        let outcome = (0..view.signature_count()).try_for_each(|number| {
-            let signature = view.signature(number);
+        let outcome = view.indexed_signatures().try_for_each(|signature| {
             let rows = std::iter::once(signature.rows.clone());
             let collect = |rows, is_proven| match is_proven {
                 true => append(&mut satisfied, view.subscriptions_of_rows(rows)),
@@ -61,6 +62,7 @@ pub fn match_nodes(
         });
         *remaining -= budget.limit() - budget.left();
         outcome?;
+        owners.resolve(segment, &mut satisfied, &mut Vec::new());
         *remaining = remaining.checked_sub(report(&satisfied))?;
     }
     Some(())

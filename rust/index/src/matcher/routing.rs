@@ -13,6 +13,7 @@ use super::postponed::{self, VerdictSink};
 use super::results::{Failure, Matches, append};
 use crate::Snapshot;
 use crate::population::{PopulationSegment as _, Tombstones};
+use crate::segment::alternatives::Owners;
 use crate::segment::{ANY_STREAM, Segment};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -33,7 +34,7 @@ pub(crate) struct SegmentTargets {
     names: Vec<Box<[u8]>>,
     /// The target and the stream of each route.
     routes: Vec<(u32, u32)>,
-    /// Indexed by subscription.
+    /// Indexed by subscription or entry.
     route_of: Vec<RouteId>,
 }
 
@@ -55,6 +56,9 @@ impl SegmentTargets {
                 targets.routes.push(route);
                 targets.routes.len() as RouteId - 1
             }));
+        }
+        for owner in segment.owners().of_entries {
+            targets.route_of.push(targets.route_of(*owner));
         }
         targets
     }
@@ -165,6 +169,7 @@ impl RoutingProgress<'_> {
             targets,
             numbers,
             removed: &entry.removed,
+            owners: entry.segment.owners(),
             stream: stream.and_then(|name| entry.segment.stream_number(name)).unwrap_or(ANY_STREAM),
             closed: &mut self.closed,
             open_count: &mut self.open_count,
@@ -191,6 +196,8 @@ pub(crate) struct TargetTally<'a> {
     targets: &'a SegmentTargets,
     numbers: &'a [u32],
     removed: &'a Tombstones,
+    /// The methods accept an entry in place of its owner.
+    owners: Owners<'a>,
     /// The number of the document's stream in this segment.
     stream: u32,
     closed: &'a mut [bool],
@@ -217,27 +224,32 @@ impl TargetTally<'_> {
         self.removed.count()
     }
 
+    #[inline]
+    fn is_removed(&self, subscription: u32) -> bool {
+        self.removed.contains(self.owners.of(subscription))
+    }
+
     /// Whether a subscription belongs to the route and was not removed.
     pub(crate) fn is_live(&self, route: RouteId, subscription: u32) -> bool {
-        self.targets.route_of(subscription) == route && !self.removed.contains(subscription)
+        self.targets.route_of(subscription) == route && !self.is_removed(subscription)
     }
 
     /// Whether any of the subscriptions is live and on an open route.
     pub(crate) fn is_any_open(&self, mut subscriptions: Range<u32>) -> bool {
         !self.is_closed()
             && subscriptions.any(|subscription| {
-                self.is_open(self.targets.route_of(subscription)) && !self.removed.contains(subscription)
+                self.is_open(self.targets.route_of(subscription)) && !self.is_removed(subscription)
             })
     }
 
     /// Reports a satisfied subscription. Returns whether that closed its target.
     pub(crate) fn satisfied(&mut self, subscription: u32) -> bool {
         let route = self.targets.route_of(subscription);
-        let decides = self.is_open(route) && !self.removed.contains(subscription);
+        let decides = self.is_open(route) && !self.is_removed(subscription);
         if decides {
             let (target, _) = self.targets.routes[route as usize];
             self.close(target);
-            self.found.push((self.segment, subscription));
+            self.found.push((self.segment, self.owners.of(subscription)));
         }
         decides
     }

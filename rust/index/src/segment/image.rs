@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The version of the compiled filters. Raise it with every change to sections, cells, normalisation or the choice of
 /// access predicates. Files with a lower version are recompiled when they are loaded.
-pub const LAYOUT: u64 = 8;
+pub const LAYOUT: u64 = 9;
 const HEAD_BYTES: usize = HEADER_BYTES + Section::ALL.len() * 16;
 const _: () = assert!(HEAD_BYTES.is_multiple_of(8));
 
@@ -39,7 +39,8 @@ macro_rules! sections {
 }
 
 sections! {
-    /// The length of the longest string constant, and the Unicode version by which constants were folded (u64 each).
+    /// The length of the longest string constant, the Unicode version by which constants were folded, and the number of
+    /// written signatures (u64 each).
     Facts,
     /// Name tests: kind, URI and local part as length-prefixed text.
     Symbols,
@@ -63,8 +64,10 @@ sections! {
     Columns,
     /// The minimum and maximum of each block of each column (f32, `zones.rs`).
     Zones,
-    /// The first subscription of each row (u32).
+    /// The first subscription or entry of each row (u32).
     RowSubscriptions,
+    /// The subscription of each entry (u32, `alternatives.rs`).
+    EntryOwners,
     /// The subscription ids. This section and the next two are laid out like the string constants.
     IdBytes,
     IdOffsets,

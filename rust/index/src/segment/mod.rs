@@ -4,6 +4,7 @@
 //! reads signatures, rows and subscriptions from the buffer, and [`predicates`] reads the postings that lead to the
 //! rows. `table` derives the data for columnar evaluation, and `unselective` the data for warnings about slow filters.
 
+pub(crate) mod alternatives;
 pub(crate) mod computed;
 pub(crate) mod constants;
 pub(crate) mod error;
@@ -60,7 +61,7 @@ pub(crate) struct SignatureRecord {
     pub(crate) zone: u32,
     /// A position in [`access_predicates`], or [`NO_ACCESS`]. With [`GROUPED`], it is a slot instead.
     pub(crate) access_number: u16,
-    /// A combination of [`PLAIN`], [`NARROW`], [`LOOKED_UP`], [`GROUPED`] and [`INEXACT_MEMBERS`].
+    /// A combination of [`PLAIN`], [`NARROW`], [`LOOKED_UP`], [`GROUPED`], [`INEXACT_MEMBERS`] and [`SPLIT`].
     pub(crate) flags: u16,
 }
 
@@ -78,6 +79,9 @@ pub(crate) const GROUPED: u16 = 8;
 
 /// See [`Signature::has_inexact_members`].
 pub(crate) const INEXACT_MEMBERS: u16 = 16;
+
+/// See [`Signature::is_split`].
+pub(crate) const SPLIT: u16 = 32;
 
 /// The signature has no access predicate, so its rows are candidates for every document.
 pub(crate) const NO_ACCESS: u16 = 0xFFFF;
@@ -97,6 +101,8 @@ pub struct Signature {
     /// The position of the access predicate among those that the pattern offers. With `None`, the rows are candidates
     /// for every document. If the signature is grouped, this is the slot of the first constant of its key.
     pub access: Option<u32>,
+    /// Whether the index has the [alternatives](Segment::indexed_rows) of the rows in their place.
+    pub is_split: bool,
     /// Whether the rows are members of groups, and therefore in no posting.
     pub is_grouped: bool,
     /// Whether the rows are grouped, but have a condition that no column decides.
@@ -146,6 +152,8 @@ pub struct Segment {
     /// Finds signatures by a hash of their expression. Used only for warnings about slow filters.
     forms: OnceLock<FormIndex>,
     has_long_number: OnceLock<bool>,
+    /// The entries, sorted by their owners. Used only for warnings and explanations.
+    entries_by_owner: OnceLock<Vec<u32>>,
 }
 
 impl Segment {
@@ -170,6 +178,7 @@ impl Segment {
             searchers: SearcherCache::default(),
             forms: OnceLock::new(),
             has_long_number: OnceLock::new(),
+            entries_by_owner: OnceLock::new(),
         })
     }
 
@@ -339,6 +348,8 @@ impl Segment {
     #[inline(always)]
     pub fn view(&self) -> SegmentView<'_> {
         let row_subscriptions: &[u32] = self.image.section(Section::RowSubscriptions);
+        let entries: &[u32] = self.image.section(Section::EntryOwners);
+        let facts: &[u64] = self.image.section(Section::Facts);
         SegmentView {
             strings: self.strings(),
             records: self.image.section(Section::Signatures),
@@ -348,9 +359,9 @@ impl Segment {
             tables: &self.tables,
             row_subscriptions,
             // Every row has a subscription, so equal counts mean exactly one for each row.
-            one_subscription_per_row: row_subscriptions.len() == self.ids().len() + 1,
-            // The first entry of `Facts`; the second is the Unicode version.
-            longest_string: self.image.section::<u64>(Section::Facts)[0] as usize,
+            one_subscription_per_row: row_subscriptions.len() == self.ids().len() + entries.len() + 1,
+            longest_string: facts[0] as usize,
+            written_signatures: facts[2] as u32,
         }
     }
 }
@@ -390,6 +401,7 @@ pub struct SegmentView<'a> {
     /// If true, row numbers and subscription numbers coincide.
     one_subscription_per_row: bool,
     longest_string: usize,
+    written_signatures: u32,
 }
 
 impl<'a> SegmentView<'a> {
@@ -421,7 +433,13 @@ impl<'a> SegmentView<'a> {
         value.len() <= self.longest_string
     }
 
+    /// The number of rows that hold written filters.
     pub fn row_count(&self) -> u32 {
+        self.records[self.written_signatures as usize].row
+    }
+
+    /// The number of rows, including the alternatives.
+    pub(crate) fn all_row_count(&self) -> u32 {
         (self.row_subscriptions.len() - 1) as u32
     }
 
@@ -443,8 +461,15 @@ impl<'a> SegmentView<'a> {
         (self.row_subscriptions.partition_point(|start| *start <= subscription) - 1) as u32
     }
 
+    /// The number of signatures that hold written filters. Those of the alternatives have higher numbers.
     pub fn signature_count(&self) -> u32 {
-        (self.records.len() - 1) as u32
+        self.written_signatures
+    }
+
+    /// The signatures that the index searches: the written ones that are not split, and those of the alternatives.
+    pub fn indexed_signatures(&self) -> impl Iterator<Item = Signature> + use<'a> {
+        let view = *self;
+        (0..self.records.len() as u32 - 1).map(move |number| view.signature(number)).filter(|signature| !signature.is_split)
     }
 
     #[inline]
@@ -455,6 +480,7 @@ impl<'a> SegmentView<'a> {
             rows: record.row..next.row,
             slots: record.slots,
             access: (record.access_number != NO_ACCESS).then_some(u32::from(record.access_number)),
+            is_split: record.flags & SPLIT != 0,
             is_grouped: record.flags & GROUPED != 0,
             has_inexact_members: record.flags & INEXACT_MEMBERS != 0,
             plain: record.flags & PLAIN != 0,
@@ -503,9 +529,9 @@ impl<'a> SegmentView<'a> {
         access.into_iter().flat_map(|access| access.atoms)
     }
 
-    /// Prints the alternatives under which the row with these constants is found, for explanations. A grouped row without
-    /// a key is found by its context path.
-    pub fn access_texts(&self, signature: &Signature, constants: &[ConstantRef<'_>], symbols: &Symbols) -> Vec<String> {
+    /// Prints the atoms under which the row with these constants is found. A grouped row without a key is found by its
+    /// context path.
+    fn access_texts(&self, signature: &Signature, constants: &[ConstantRef<'_>], symbols: &Symbols) -> Vec<String> {
         let query = self.query(signature);
         let mut atoms: Vec<Atom> = self.access(signature, &self.pattern(signature, constants)).cloned().collect();
         if atoms.is_empty() && signature.is_grouped {

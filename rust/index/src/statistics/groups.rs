@@ -42,6 +42,6 @@ fn summarise(segment: &Segment, signature: &Signature) -> SignatureSummary {
         subscriptions: view.subscriptions_of_rows(signature.rows.clone()).len() as u32,
         constants: signature.slots,
         query: query_text(view.source(signature), &constants, segment.symbols(), None),
-        access: view.access_texts(signature, &constants, segment.symbols()),
+        access: segment.access_texts(view.subscriptions_of(signature.rows.start).start),
     }
 }

@@ -118,13 +118,13 @@ fn explain_filter(
     let segment = &snapshot.segments[number].segment;
     let filter = segment.view().filter(subscription);
     let query = filter.query();
-    let Filter { row, signature, constants, .. } = &filter;
+    let Filter { signature, constants, .. } = &filter;
     let symbols = DocumentSymbols::new(document, segment.symbols());
     let cost_limit = inverted.settings().cost_limit;
     let mut evaluator = Evaluator::new(document, &symbols, cost_limit);
     let prefixes = segment.prefixes_of(subscription);
     let (held, clauses) = explain_clauses(&mut evaluator, query, constants, segment.symbols(), Some(&prefixes))?;
-    let access = segment.view().access_texts(signature, constants, segment.symbols());
+    let access = segment.access_texts(subscription);
     let wanted = segment.stream_of(subscription);
     let stream_matched =
         wanted == sardonyx_index::ANY_STREAM || stream.and_then(|name| segment.stream_number(name)) == Some(wanted);
@@ -134,6 +134,7 @@ fn explain_filter(
         query: query_text(query, constants, segment.symbols(), Some(&prefixes)),
         access: access.into_iter().map(|text| with_prefixes(text, &prefixes)).collect(),
         evaluation: match (signature.is_grouped, segment.circuit_mode(signature)) {
+            _ if signature.is_split => Some("split into alternatives, each of which is found and decided separately"),
             (true, _) if signature.has_inexact_members => {
                 Some("evaluated only if it passes the conditions that it shares with others")
             }
@@ -142,7 +143,7 @@ fn explain_filter(
             (_, Some(CircuitMode::Evaluates)) => Some("evaluated only where the index finds its conditions"),
             (_, None) => None,
         },
-        candidate: inverted.is_candidate(segment, document, *row),
+        candidate: segment.indexed_rows(subscription).iter().any(|(_, row)| inverted.is_candidate(segment, document, *row)),
         clauses: clauses
             .into_iter()
             .map(|clause| {

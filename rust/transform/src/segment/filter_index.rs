@@ -108,12 +108,12 @@ impl FilterIndex {
         let Some(entry) = self.filters.segments.first() else { return Vec::new() };
         let (segment, view, mut constants, mut fingerprints) =
             (&entry.segment, entry.segment.view(), Vec::new(), Vec::new());
-        for signature in (0..view.signature_count()).map(|number| view.signature(number)) {
+        for signature in view.indexed_signatures() {
             let Some(key) = segment.row_wise_key(&signature) else { continue };
             let look_ups = key.without_form();
             for row in signature.rows.clone() {
                 view.constants(&signature, row, &mut constants);
-                for number in view.subscriptions_of(row).map(|number| number as usize) {
+                for number in view.subscriptions_of(row).map(|number| segment.owners().of(number) as usize) {
                     let plan = self.plans[number];
                     let form = of_form(plan).filter(|_| self.numbers[number] == 0);
                     for group in

@@ -4,7 +4,7 @@
 //! often as those ask for them. The costs are rough nanoseconds for each row. They affect speed only.
 
 use super::catalog::{Catalog, RowClause, RowConditions, RowLiteral, TestUse};
-use crate::build::access_plan::MIN_SAMPLE;
+use crate::build::selectivity::PRIOR_SHARE;
 use crate::pattern::conditions::Test;
 use crate::segment::zones::ZONE_ROWS;
 use smallvec::SmallVec;
@@ -29,8 +29,7 @@ const COPY_COST: f64 = 0.004;
 const UNKNOWN_SHARE: f64 = 0.5;
 /// The share of the zones that are still read if a row bounds one value from both sides, as a period or a map does.
 const INTERVAL_SHARE: f64 = 0.1;
-/// The share that is assumed for a look-up with few rows, and the number of pairs that this assumption counts for.
-const PRIOR_SHARE: f64 = 0.01;
+/// The number of pairs of rows that [`PRIOR_SHARE`] counts for.
 const PRIOR_PAIRS: f64 = 1.0;
 /// The number of constants that one text is assumed to contain.
 const FOUND_SUBSTRINGS: f64 = 16.0;
@@ -93,10 +92,7 @@ impl RowCosts<'_> {
     pub(super) fn alone(&self, rows: usize) -> f64 {
         let mut shares: Vec<f64> = self.conditions.clauses.iter().filter_map(|clause| self.key_share(clause)).collect();
         shares.extend(self.conditions.hides_look_up.then_some(PRIOR_SHARE));
-        let least = shares.iter().copied().fold(UNKNOWN_SHARE, f64::min);
-        // In a small signature, the planner of the postings cannot tell which look-up is selective.
-        let is_guessed = rows < MIN_SAMPLE && !shares.is_empty();
-        let candidates = if is_guessed { shares.iter().sum::<f64>() / shares.len() as f64 } else { least };
+        let candidates = shares.into_iter().fold(UNKNOWN_SHARE, f64::min);
         if self.conditions.is_exact && self.required().all(|clause| self.is_guard(clause)) {
             return candidates * GUARD_COST;
         }

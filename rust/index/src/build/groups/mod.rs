@@ -14,7 +14,7 @@ mod dictionaries;
 mod writer;
 
 use super::builder::SegmentBuilder;
-use super::live_rows::SignatureRows;
+use super::live_rows::{SignatureRows, sample};
 use crate::paths::{Edge, LinearPath};
 use crate::pattern::conditions::{Conjunct, Conjuncts};
 use catalog::{Catalog, RowConditions, RowLiteral};
@@ -66,11 +66,6 @@ pub(super) struct GroupPlan {
     catalog: Catalog,
 }
 
-/// At most `limit` evenly spread rows.
-fn sample(rows: &[u32], limit: usize) -> impl ExactSizeIterator<Item = u32> {
-    rows.iter().copied().step_by(rows.len().div_ceil(limit))
-}
-
 impl GroupPlan {
     pub(super) fn new(builder: &SegmentBuilder, rows: &SignatureRows) -> GroupPlan {
         let mut plan = GroupPlan::default();
@@ -103,7 +98,7 @@ impl GroupPlan {
         let mut context_numbers: HashMap<SmallVec<Edge, 12>, u32, FixedState> = HashMap::default();
         let mut all_conjuncts = Vec::new();
         for (number, signature) in builder.signatures.iter().enumerate() {
-            if rows.rows(number).is_empty() {
+            if builder.indexed_rows(rows, number).is_empty() {
                 continue;
             }
             let Conjuncts { context, conjuncts } =

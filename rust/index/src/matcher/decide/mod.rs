@@ -307,7 +307,7 @@ impl<'a> Decider<'a> {
     /// Runs all stages on all candidates of the walk.
     pub(super) fn run_all(&mut self) -> Decisions {
         let (walker, predicates, view) = (self.walker, self.predicates, self.view);
-        self.buffers.rows_seen.reserve(view.row_count() as usize);
+        self.buffers.rows_seen.reserve(view.all_row_count() as usize);
         // The walk has already accepted the rows that need nothing but the hit of their posting.
         self.decisions.rows.candidates += walker.found.rows;
         self.decisions.rows.decided += walker.found.rows;

@@ -105,7 +105,7 @@ impl GroupMatcher {
         budget: &mut Budget,
     ) {
         let GroupMatcher { cache, scanner, nodes, selected, abandoned, found } = self;
-        found.begin(view.row_count());
+        found.begin(view.all_row_count());
         cache.begin_document(&groups);
         abandoned.reserve(groups.groups.len());
         let allowance = budget.left() - budget.left() / RESERVE_DIVISOR;

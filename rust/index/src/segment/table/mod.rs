@@ -412,8 +412,8 @@ impl<'a> SegmentView<'a> {
     /// The table of a signature, built on first use. Returns `None` for fewer than [`MIN_TABLE_ROWS`] rows.
     pub(crate) fn table(&self, signature: &Signature) -> Option<&'a Table> {
         let tables = self.tables.0.get_or_init(|| {
-            let is_large = |number: &u32| self.signature(*number).rows.len() >= MIN_TABLE_ROWS;
-            (0..self.signature_count()).filter(is_large).map(|number| (number, OnceLock::new())).collect()
+            let large = self.indexed_signatures().filter(|signature| signature.rows.len() >= MIN_TABLE_ROWS);
+            large.map(|signature| (signature.number, OnceLock::new())).collect()
         });
         let at = tables.binary_search_by_key(&signature.number, |(number, _)| *number).ok()?;
         Some(tables[at].1.get_or_init(|| Box::new(Table::new(&self.table_constants(signature)))))

@@ -54,7 +54,8 @@ pub(super) struct FormIndex {
 impl FormIndex {
     fn new(segment: &Segment) -> FormIndex {
         let (view, predicates, hasher) = (segment.view(), segment.predicates(), FixedState::default());
-        let mut evaluated = vec![EvaluationNeed::Never; view.signature_count() as usize];
+        let signature_count = view.indexed_signatures().last().map_or(0, |last| last.number + 1);
+        let mut evaluated = vec![EvaluationNeed::Never; signature_count as usize];
         for run in [predicates.runs, predicates.range_runs, predicates.always_runs].into_iter().flatten() {
             let run_need = match run.is_conjunctive() {
                 _ if run.is_decided() => continue,
@@ -65,8 +66,8 @@ impl FormIndex {
             evaluated[run.signature as usize] = run_need.max(evaluated[run.signature as usize]);
         }
         if segment.has_groups() {
-            let inexact = (0..view.signature_count()).filter(|number| view.signature(*number).has_inexact_members);
-            inexact.for_each(|number| evaluated[number as usize] = EvaluationNeed::Always);
+            let inexact = view.indexed_signatures().filter(|signature| signature.has_inexact_members);
+            inexact.for_each(|signature| evaluated[signature.number as usize] = EvaluationNeed::Always);
         }
         let (mut forms, mut cell_hashes) = (FormIndex::default(), Vec::<u64>::new());
         for (number, evaluated) in (0..).zip(evaluated).filter(|(_, evaluated)| *evaluated != EvaluationNeed::Never) {
@@ -237,10 +238,10 @@ impl Segment {
             for row in signature.rows.clone() {
                 let variant = self.hash_of_slots(signature_form, &signature, row, 0..signature.slots);
                 for group in self.unselective_groups_of(&key, &signature, row) {
-                    members.extend(view.subscriptions_of(row).map(|subscription| Member {
+                    members.extend(view.subscriptions_of(row).map(|number| Member {
                         group,
                         variant,
-                        subscription,
+                        subscription: self.owners().of(number),
                     }));
                 }
             }

@@ -218,10 +218,10 @@ impl Population {
 }
 
 fn row_wise_group(segment: &Segment, filter: u32) -> Option<u64> {
-    let row = segment.view().row_of(filter);
-    let signature = segment.view().signature_of(row);
-    let key = segment.row_wise_key(&signature)?;
-    segment.unselective_groups_of(&key, &signature, row).next()
+    segment.indexed_rows(filter).into_iter().find_map(|(signature, row)| {
+        let key = segment.row_wise_key(&signature)?;
+        segment.unselective_groups_of(&key, &signature, row).next()
+    })
 }
 
 fn hash_of(value: impl Hash) -> u64 {

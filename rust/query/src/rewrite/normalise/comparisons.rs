@@ -58,6 +58,11 @@ impl Normaliser<'_> {
             let nodes = self.members(arguments)[0];
             return Some(self.rewritten(nodes, wanted == exists));
         }
+        if op == CompareOp::Equal
+            && let Some(test) = self.prefix_test(a, b)
+        {
+            return Some(self.rewritten(test, wanted));
+        }
         let id = self.add(id, Expr::Compare(op, a, b));
         if wanted && op == CompareOp::Equal {
             let hint =

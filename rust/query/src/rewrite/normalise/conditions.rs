@@ -94,7 +94,7 @@ impl Normaliser<'_> {
     }
 
     /// The operands of a chain of `or`, or of `and`.
-    fn operands(&self, id: ExprId, is_or: bool, into: &mut Ids) {
+    pub(super) fn operands(&self, id: ExprId, is_or: bool, into: &mut Ids) {
         match (self.expr(id), is_or) {
             (Expr::Or(a, b), true) | (Expr::And(a, b), false) if self.spend(1) => {
                 self.operands(a, is_or, into);

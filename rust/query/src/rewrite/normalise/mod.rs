@@ -8,6 +8,7 @@
 mod comparisons;
 mod conditions;
 mod constants;
+mod names;
 mod paths;
 mod searches;
 mod sets;
@@ -43,7 +44,7 @@ pub struct Normal {
 
 /// Appends the normal form of the filter in a builder to its cells and constants. A filter whose normal form would be
 /// too large stays as it is.
-pub fn normalise(builder: &mut QueryBuilder, root: ExprId, symbols: &dyn SymbolTable) -> Normal {
+pub fn normalise(builder: &mut QueryBuilder, root: ExprId, symbols: &mut dyn SymbolTable) -> Normal {
     if is_normal(builder.query(root)) {
         return Normal { root, reads_constants: false };
     }
@@ -175,7 +176,7 @@ type Ids = SmallVec<ExprId, 4>;
 
 struct Normaliser<'n> {
     builder: &'n mut QueryBuilder,
-    symbols: &'n dyn SymbolTable,
+    symbols: &'n mut dyn SymbolTable,
     /// Expressions that may still be visited.
     fuel: Cell<usize>,
     reads_constants: bool,
@@ -243,6 +244,7 @@ impl Normaliser<'_> {
             if role == Role::Predicate { this.predicate(child) } else { Some(this.value(child)) }
         });
         let id = self.distributed(id);
+        let id = self.with_name_tests(id);
         self.folded(id)
     }
 

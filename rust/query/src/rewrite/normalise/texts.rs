@@ -74,6 +74,24 @@ impl Normaliser<'_> {
         }
     }
 
+    /// `substring(x, 1, 3) = 'abc'` as `starts-with(x, 'abc')`, if the substring is as long as the constant.
+    pub(super) fn prefix_test(&mut self, value: ExprId, constant: ExprId) -> Option<ExprId> {
+        let (Expr::Call(Function::Substring, list) | Expr::Apply(Function::Substring, list)) = self.expr(value) else {
+            return None;
+        };
+        let [subject, start, length] = self.members(list)[..] else { return None };
+        let characters = self.text(constant)?.chars().count() as f64;
+        let mut number = |id| self.atom(id, |value| value.to_double().ok().filter(|_| value.is_numeric()));
+        let start = number(start)?;
+        let length = number(length)?;
+        if !(start == 0.0 || start == 1.0) || start + length - 1.0 != characters || characters == 0.0 {
+            return None;
+        }
+        let call = if matches!(self.expr(value), Expr::Call(..)) { Expr::Call } else { Expr::Apply };
+        let arguments = self.builder.list(&[subject, constant]);
+        Some(self.builder.expr(call(Function::StartsWith, arguments)))
+    }
+
     /// The string of a node-set by the rules of XPath 3.1: several nodes are an error.
     pub(super) fn one_string(&mut self, nodes: ExprId) -> ExprId {
         let arguments = self.builder.list(&[nodes]);

@@ -1,0 +1,73 @@
+//! Connects the rows of alternatives with the subscriptions whose filters were split into them.
+//!
+//! These rows and their signatures come after the written ones. In place of subscriptions they have *entries*, whose
+//! numbers continue those of the subscriptions, and each entry names one subscription as its *owner*. So the stages of
+//! the matcher treat all rows alike, and only their results are translated.
+
+use super::image::Section;
+use super::{Segment, Signature};
+use hashbrown::HashSet;
+use smallvec::SmallVec;
+
+/// The owners of the entries of a segment.
+#[derive(Clone, Copy, Debug)]
+pub struct Owners<'a> {
+    /// The number of the first entry, which is the count of the subscriptions.
+    pub(crate) first_entry: u32,
+    pub(crate) of_entries: &'a [u32],
+}
+
+impl Owners<'_> {
+    /// The owner of an entry. A subscription is its own owner.
+    #[inline]
+    pub fn of(&self, number: u32) -> u32 {
+        number.checked_sub(self.first_entry).map_or(number, |entry| self.of_entries[entry as usize])
+    }
+}
+
+impl Segment {
+    #[inline]
+    pub fn owners(&self) -> Owners<'_> {
+        Owners { first_entry: self.ids().len() as u32, of_entries: self.image.section(Section::EntryOwners) }
+    }
+
+    /// The rows under which the index finds a subscription: its own row, or those of its alternatives.
+    pub fn indexed_rows(&self, subscription: u32) -> SmallVec<(Signature, u32), 1> {
+        let view = self.view();
+        let with_signature = |number: u32| {
+            let row = view.row_of(number);
+            (view.signature_of(row), row)
+        };
+        let own = with_signature(subscription);
+        if !own.0.is_split {
+            return SmallVec::from([own]);
+        }
+        let owners = self.owners();
+        let entries = self.entries_by_owner.get_or_init(|| {
+            let mut entries: Vec<u32> = (owners.first_entry..).take(owners.of_entries.len()).collect();
+            entries.sort_by_key(|entry| owners.of(*entry));
+            entries
+        });
+        let later = &entries[entries.partition_point(|entry| owners.of(*entry) < subscription)..];
+        later.iter().copied().take_while(|entry| owners.of(*entry) == subscription).map(with_signature).collect()
+    }
+
+    /// Prints the atoms under which a subscription is found, for explanations. There are none if it is a candidate for
+    /// every document.
+    pub fn access_texts(&self, subscription: u32) -> Vec<String> {
+        let view = self.view();
+        let mut constants = Vec::new();
+        let mut texts = Vec::new();
+        for (signature, row) in self.indexed_rows(subscription) {
+            view.constants(&signature, row, &mut constants);
+            let own = view.access_texts(&signature, &constants, self.symbols());
+            if own.is_empty() {
+                return own;
+            }
+            texts.extend(own);
+        }
+        let mut seen = HashSet::<String>::new();
+        texts.retain(|text| seen.insert(text.clone()));
+        texts
+    }
+}
