@@ -88,10 +88,16 @@ pub(super) struct StructuralJoin {
 impl SegmentBuilder {
     /// Plans all signatures in parallel, and returns the plans in signature order. The plan of a grouped or split
     /// signature is empty.
-    pub(super) fn access_plans(&self, rows: &SignatureRows, groups: &GroupPlan, selectivities: &Selectivities) -> Vec<AccessPlan> {
+    pub(super) fn access_plans(
+        &self,
+        rows: &SignatureRows,
+        groups: &GroupPlan,
+        selectivities: &Selectivities,
+    ) -> Vec<AccessPlan> {
         let mut demand = ComputedDemand::default();
         let mut plans: Vec<AccessPlan> = map_chunks(self.signatures.len(), SIGNATURES_PER_TASK, |numbers| {
-            let posted_rows = |number: usize| if groups.of(number).is_some() { &[] } else { self.indexed_rows(rows, number) };
+            let posted_rows =
+                |number: usize| if groups.of(number).is_some() { &[] } else { self.indexed_rows(rows, number) };
             numbers.map(|number| self.choose(number, posted_rows(number), &demand, selectivities)).collect()
         });
         for (number, plan) in plans.iter().enumerate() {
@@ -105,14 +111,23 @@ impl SegmentBuilder {
         };
         let replanned: Vec<usize> = (0..plans.len()).filter(is_shared).collect();
         let better: Vec<AccessPlan> = map_chunks(replanned.len(), SIGNATURES_PER_TASK, |positions| {
-            replanned[positions].iter().map(|number| self.choose(*number, rows.rows(*number), &demand, selectivities)).collect()
+            replanned[positions]
+                .iter()
+                .map(|number| self.choose(*number, rows.rows(*number), &demand, selectivities))
+                .collect()
         });
         replanned.into_iter().zip(better).for_each(|(number, plan)| plans[number] = plan);
         plans
     }
 
     /// Plans one signature. The first row stands for all `rows`, since they have the same pattern.
-    fn choose(&self, number: usize, rows: &[u32], demand: &ComputedDemand, selectivities: &Selectivities) -> AccessPlan {
+    fn choose(
+        &self,
+        number: usize,
+        rows: &[u32],
+        demand: &ComputedDemand,
+        selectivities: &Selectivities,
+    ) -> AccessPlan {
         let signature = &self.signatures[number];
         let query = Query { cells: &self.cells, root: signature.root };
         let unindexed = AccessPlan { number: NO_ACCESS, ..AccessPlan::default() };

@@ -312,7 +312,8 @@ impl SegmentBuilder {
     }
 
     pub(super) fn intern_signature(&mut self, form: InternedForm, values: &[StoredConstant]) -> u32 {
-        let InternedForm { root, source, traits: FormTraits { plain, has_or, computed_slots, .. }, is_alternative } = form;
+        let InternedForm { root, source, traits: FormTraits { plain, has_or, computed_slots, .. }, is_alternative } =
+            form;
         let (slots, class) = (values.len() as u32, self.class(&form, values));
         let (signatures, hasher) = (&self.signatures, &self.hasher);
         let family = (root, source, slots, class, is_alternative, false);

@@ -26,8 +26,8 @@ use crate::segment::predicates::{NO_POSTING, ProbeKind, RangeList, RowRun, hash_
 use crate::segment::table::{SignatureConstants, Table};
 use crate::segment::zones::{self, MIN_ZONED_ROWS, ZONE_ROWS};
 use crate::segment::{
-    GROUPED, INEXACT_MEMBERS, LOOKED_UP, NARROW, NO_ACCESS, NO_ZONES, PLAIN, SPLIT, Segment, SignatureRecord, write_symbols,
-    write_texts,
+    GROUPED, INEXACT_MEMBERS, LOOKED_UP, NARROW, NO_ACCESS, NO_ZONES, PLAIN, SPLIT, Segment, SignatureRecord,
+    write_symbols, write_texts,
 };
 use sardonyx_query::ir::cells::{Cell, NONE, Query};
 use sardonyx_query::library::UNICODE_VERSION;

@@ -43,7 +43,8 @@ impl SatisfiedOwners {
         if !postponed.is_empty() {
             let view = segment.view();
             let waiting = postponed.iter().flat_map(|row| view.subscriptions_of(*row)).map(|number| owners.of(number));
-            *postponed = waiting.filter(|owner| !self.owners.contains(*owner)).map(|owner| view.row_of(owner)).collect();
+            *postponed =
+                waiting.filter(|owner| !self.owners.contains(*owner)).map(|owner| view.row_of(owner)).collect();
             postponed.sort_unstable();
             postponed.dedup();
         }

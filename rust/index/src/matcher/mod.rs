@@ -7,8 +7,8 @@
 //! Every matcher returns [`Matches`]; a matcher in another crate builds them with a [`MatchCollector`].
 //! `rust/py/src/matchers.rs` chooses the matcher.
 
-mod batch;
 mod alternatives;
+mod batch;
 mod bit_set;
 mod collector;
 mod columnar;

@@ -237,9 +237,8 @@ impl TargetTally<'_> {
     /// Whether any of the subscriptions is live and on an open route.
     pub(crate) fn is_any_open(&self, mut subscriptions: Range<u32>) -> bool {
         !self.is_closed()
-            && subscriptions.any(|subscription| {
-                self.is_open(self.targets.route_of(subscription)) && !self.is_removed(subscription)
-            })
+            && subscriptions
+                .any(|subscription| self.is_open(self.targets.route_of(subscription)) && !self.is_removed(subscription))
     }
 
     /// Reports a satisfied subscription. Returns whether that closed its target.

@@ -55,6 +55,8 @@ pub(crate) struct GroupRecord {
     pub(crate) first_column: u32,
     /// The offset of a bit for each member that must be evaluated if it passes all columns, or [`NO_DATA`].
     pub(crate) inexact: u32,
+    /// The same for the members that ask twice for a node of one owner, which need not be the same node.
+    pub(crate) shared_owner: u32,
 }
 
 /// A *dense* column has a position for each member of the group, and its data is a bit for each that has the clause.
@@ -85,6 +87,8 @@ pub(crate) struct TermRecord {
 #[repr(C)]
 pub(crate) struct SubjectRecord {
     pub(crate) owner: ExprId,
+    /// Equal for the subjects with the same owner.
+    pub(crate) owner_number: u32,
     pub(crate) path: ExprId,
     pub(crate) value: ExprId,
     pub(crate) reading: StoredReading,

@@ -469,7 +469,9 @@ impl<'a> SegmentView<'a> {
     /// The signatures that the index searches: the written ones that are not split, and those of the alternatives.
     pub fn indexed_signatures(&self) -> impl Iterator<Item = Signature> + use<'a> {
         let view = *self;
-        (0..self.records.len() as u32 - 1).map(move |number| view.signature(number)).filter(|signature| !signature.is_split)
+        (0..self.records.len() as u32 - 1)
+            .map(move |number| view.signature(number))
+            .filter(|signature| !signature.is_split)
     }
 
     #[inline]

@@ -143,7 +143,10 @@ fn explain_filter(
             (_, Some(CircuitMode::Evaluates)) => Some("evaluated only where the index finds its conditions"),
             (_, None) => None,
         },
-        candidate: segment.indexed_rows(subscription).iter().any(|(_, row)| inverted.is_candidate(segment, document, *row)),
+        candidate: segment
+            .indexed_rows(subscription)
+            .iter()
+            .any(|(_, row)| inverted.is_candidate(segment, document, *row)),
         clauses: clauses
             .into_iter()
             .map(|clause| {

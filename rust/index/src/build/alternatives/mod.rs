@@ -54,7 +54,8 @@ impl SegmentBuilder {
                 for (position, alternative) in alternatives.iter().enumerate() {
                     let form = self.intern_alternative(&alternative.cells);
                     for (at, row) in rows.iter().enumerate() {
-                        added[at * alternatives.len() + position] = self.add_alternative(form, *row, &alternative.slots);
+                        added[at * alternatives.len() + position] =
+                            self.add_alternative(form, *row, &alternative.slots);
                     }
                 }
                 for (at, row) in rows.iter().enumerate() {

@@ -6,7 +6,7 @@
 //!
 //! A choice affects only speed. An `or` that stays is decided as a clause of a group, by a circuit or by evaluation.
 
-use crate::build::selectivity::LookUp;
+use crate::build::selectivity::{LookUp, PRIOR_SHARE};
 use sardonyx_query::ir::cells::{
     Cell, CompareOp, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step, StepId, Type,
 };
@@ -16,8 +16,6 @@ use std::collections::VecDeque;
 /// Splitting may copy so many times the cells of a filter, and so many more.
 const GROWTH: usize = 3;
 const ROOM: usize = 64;
-/// The share of documents that pass an order comparison.
-const ORDER_SHARE: f64 = 0.5;
 
 type Ids = SmallVec<ExprId, 8>;
 
@@ -81,11 +79,12 @@ impl Splitter<'_> {
         let mut best_share: f64 = 1.0;
         for (position, part) in parts.into_iter().enumerate() {
             let operands = self.operands(part);
-            let share = self.share_of_part(part);
+            // The constants of order comparisons do not show how many documents pass. In doubt the `or` is split, which
+            // costs little if they are common, and saves much if they are rare.
             if operands.len() > 1 && self.query().facts(part).has_constants() && !self.is_list(&operands) {
-                offers.push((position, share, operands));
+                offers.push((position, self.share_of_part(part, PRIOR_SHARE), operands));
             } else {
-                best_share = best_share.min(share);
+                best_share = best_share.min(self.share_of_part(part, 1.0));
             }
         }
         if best_share <= rare_share {
@@ -131,7 +130,8 @@ impl Splitter<'_> {
         for step in &mut after {
             let mut predicates: Ids = self.query().list(step.predicates).collect();
             // Positions count the nodes that the earlier predicates leave.
-            let last_positional = predicates.iter().rposition(|predicate| self.query().facts(*predicate).is_positional());
+            let last_positional =
+                predicates.iter().rposition(|predicate| self.query().facts(*predicate).is_positional());
             for predicate in &mut predicates[last_positional.map_or(0, |at| at + 1)..] {
                 *predicate = self.map_parts(*predicate, map);
             }
@@ -203,7 +203,8 @@ impl Splitter<'_> {
 
     /// Whether the operands of an `or` are one look-up with several constants, which groups and postings keep in one row.
     fn is_list(&mut self, operands: &[ExprId]) -> bool {
-        let mut look_up = |operand: &ExprId| self.single_test(*operand).and_then(|slot| self.estimates[slot as usize].look_up);
+        let mut look_up =
+            |operand: &ExprId| self.single_test(*operand).and_then(|slot| self.estimates[slot as usize].look_up);
         let first = look_up(&operands[0]);
         first.is_some() && operands[1..].iter().all(|operand| look_up(operand) == first)
     }
@@ -221,18 +222,18 @@ impl Splitter<'_> {
         }
     }
 
-    /// The share of documents that pass the rarest part of an expression.
-    fn share(&mut self, id: ExprId) -> f64 {
-        self.parts(id).into_iter().map(|part| self.share_of_part(part)).fold(1.0, f64::min)
+    /// The share of documents that pass the rarest part of an expression, if `order_share` of them pass an order comparison.
+    fn share(&mut self, id: ExprId, order_share: f64) -> f64 {
+        self.parts(id).into_iter().map(|part| self.share_of_part(part, order_share)).fold(1.0, f64::min)
     }
 
-    fn share_of_part(&mut self, part: ExprId) -> f64 {
+    fn share_of_part(&mut self, part: ExprId, order_share: f64) -> f64 {
         let operands = self.operands(part);
         match (self.query().expr(part), self.tested_slot(part).map(|slot| self.estimates[slot as usize])) {
-            _ if operands.len() > 1 => operands.into_iter().map(|operand| self.share(operand)).sum(),
-            (Expr::Hinted(hint, _), _) => self.share(hint),
+            _ if operands.len() > 1 => operands.into_iter().map(|operand| self.share(operand, order_share)).sum(),
+            (Expr::Hinted(hint, _), _) => self.share(hint, order_share),
             (_, Some(SlotEstimate { look_up: Some(_), share })) => share,
-            (_, Some(_)) => ORDER_SHARE,
+            (_, Some(_)) => order_share,
             (_, None) => 1.0,
         }
     }

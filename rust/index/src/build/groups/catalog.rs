@@ -8,7 +8,7 @@ use crate::pattern::conditions::{Clauses, Conjunct, Literal, Operand, Subject, T
 use crate::segment::constants::{EncodedConstant, StoredConstant};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use sardonyx_query::ir::cells::{CompareOp, Expr, Function, Query};
+use sardonyx_query::ir::cells::{Cell, CompareOp, Expr, ExprId, Function, NONE, Query};
 use sardonyx_query::library::{Atomic, cast, key};
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -48,12 +48,15 @@ struct KnownLiteral {
     test_number: Option<u32>,
     operand: Option<Operand>,
     is_negated: bool,
+    quantifier: ExprId,
 }
 
 /// A subject with its constants, at one context path.
 pub(super) struct SubjectUse {
     pub(super) shape: u32,
     pub(super) constants: SubjectConstants,
+    /// Equal for the subjects whose owners have the same path and constants.
+    pub(super) owner: u32,
     /// The estimated number of rows that test it, and the number of those that were sampled.
     pub(super) rows: f64,
     sampled_rows: u32,
@@ -93,6 +96,10 @@ pub(super) struct RowConditions {
     pub(super) is_exact: bool,
     /// Whether a condition that has no clause contains an equality or a substring test.
     pub(super) hides_look_up: bool,
+    /// Whether two conditions each ask for a node of the same owner.
+    pub(super) shares_owner: bool,
+    /// Each owner, with the conjunct and the quantifier that first had it.
+    owners: Vec<(u32, (u32, ExprId))>,
 }
 
 impl RowConditions {
@@ -128,6 +135,7 @@ pub(super) struct Catalog {
     shape_numbers: HashMap<(u32, Subject), u32, FixedState>,
     pub(super) subjects: Vec<SubjectUse>,
     subject_numbers: HashMap<(u32, SubjectConstants), u32, FixedState>,
+    owner_numbers: HashMap<(Vec<Cell>, SubjectConstants), u32, FixedState>,
     pub(super) tests: Vec<TestUse>,
     test_numbers: HashMap<(u32, Test), u32, FixedState>,
     /// The estimated occurrences of each constant of a look-up.
@@ -154,7 +162,7 @@ impl Catalog {
         let first_clause = self.clauses.len() as u32;
         for clause in clauses {
             let first_literal = self.literals.len();
-            for Literal { subject, subject_slots, test, operand, is_negated } in clause {
+            for Literal { subject, subject_slots, test, operand, is_negated, quantifier } in clause {
                 let shape = *self.shape_numbers.entry((context, subject)).or_insert_with_key(|(_, subject)| {
                     self.shapes.push(subject.clone());
                     self.computed_variants.push((!subject.only_selects()).then_some(0));
@@ -164,7 +172,15 @@ impl Catalog {
                     let subject = self.subject_number(shape, SubjectConstants::new());
                     self.test_number(subject, test)
                 });
-                self.literals.push(KnownLiteral { shape, subject_slots, test, test_number, operand, is_negated });
+                self.literals.push(KnownLiteral {
+                    shape,
+                    subject_slots,
+                    test,
+                    test_number,
+                    operand,
+                    is_negated,
+                    quantifier,
+                });
             }
             self.clauses.push(first_literal..self.literals.len());
         }
@@ -173,7 +189,10 @@ impl Catalog {
 
     fn subject_number(&mut self, shape: u32, constants: SubjectConstants) -> u32 {
         *self.subject_numbers.entry((shape, constants)).or_insert_with_key(|(_, constants)| {
-            self.subjects.push(SubjectUse { shape, constants: constants.clone(), rows: 0.0, sampled_rows: 0 });
+            let (cells, constant_count) = self.shapes[shape as usize].owner_cells();
+            let next = self.owner_numbers.len() as u32;
+            let owner = *self.owner_numbers.entry((cells.to_vec(), constants[..constant_count].into())).or_insert(next);
+            self.subjects.push(SubjectUse { shape, constants: constants.clone(), owner, rows: 0.0, sampled_rows: 0 });
             self.subjects.len() as u32 - 1
         })
     }
@@ -252,6 +271,8 @@ impl Catalog {
         into.literals.clear();
         into.is_exact = true;
         into.hides_look_up = false;
+        into.shares_owner = false;
+        into.owners.clear();
         for conjunct in conjuncts {
             let KnownConjunct { preferred, fallback, has_look_up } = &self.conjuncts[*conjunct as usize];
             let first_clause = into.clauses.len();
@@ -289,6 +310,16 @@ impl Catalog {
                 into.literals.truncate(first);
                 is_exact = false;
                 continue;
+            }
+            for (known, literal) in
+                known.iter().zip(first..).filter(|(known, _)| known.quantifier != NONE && !is_implied)
+            {
+                let owner = self.subject_of(into.literals[literal].test).owner;
+                let quantifier = (clauses.numbers.start, known.quantifier);
+                match into.owners.iter().find(|(other, _)| *other == owner) {
+                    Some((_, earlier)) => into.shares_owner |= *earlier != quantifier,
+                    None => into.owners.push((owner, quantifier)),
+                }
             }
             into.literals[first..].sort_unstable_by_key(|literal| (literal.test, literal.is_negated));
             into.clauses.push(RowClause { number, literals: first..into.literals.len(), is_implied });

@@ -123,6 +123,7 @@ impl<'c> Dictionaries<'c> {
             }
             subjects.push(SubjectRecord {
                 owner: moved(shape.owner),
+                owner_number: subject.owner,
                 path: moved(shape.path),
                 value: moved(shape.value),
                 reading: StoredReading::new(shape.reading),

@@ -176,6 +176,7 @@ impl GroupEncoder<'_> {
     fn add_group(&mut self, members: &[Membership]) {
         let mut conditions = RowConditions::default();
         let mut inexact = Vec::new();
+        let mut shared_owner = Vec::new();
         for (position, member) in members.iter().enumerate() {
             let grouped = &self.plan.signatures[member.grouped as usize];
             self.plan.resolve(self.builder, grouped, member.row, &mut conditions);
@@ -183,13 +184,17 @@ impl GroupEncoder<'_> {
                 self.add_clause(conditions.literals(clause), position as u16);
             }
             inexact.extend((!conditions.is_exact).then_some(position as u16));
+            shared_owner.extend(conditions.shares_owner.then_some(position as u16));
         }
-        let inexact = if inexact.is_empty() { NO_DATA } else { self.sections.add_data(&bits(&inexact, members.len())) };
+        let [inexact, shared_owner] = [inexact, shared_owner].map(|positions: Vec<u16>| {
+            if positions.is_empty() { NO_DATA } else { self.sections.add_data(&bits(&positions, members.len())) }
+        });
         let first_member = self.sections.members.len() as u32;
         self.sections.groups.push(GroupRecord {
             first_member,
             first_column: self.sections.columns.len() as u32,
             inexact,
+            shared_owner,
         });
         self.sections.key_codes.push(members[0].code);
         self.sections.members.extend(members.iter().map(|member| member.final_row));
@@ -353,7 +358,12 @@ impl GroupSections {
         contexts.push(ContextRecord { posting: NO_POSTING, first_key: self.keys.len() as u32 });
         self.keys.push(KeyRecord { test: NO_KEY, first_group: self.groups.len() as u32 });
         let first_member = self.members.len() as u32;
-        self.groups.push(GroupRecord { first_member, first_column: self.columns.len() as u32, inexact: NO_DATA });
+        self.groups.push(GroupRecord {
+            first_member,
+            first_column: self.columns.len() as u32,
+            inexact: NO_DATA,
+            shared_owner: NO_DATA,
+        });
         self.columns.push(ColumnRecord { first_term: self.terms.len() as u32, sparse_count: 0, data: NO_DATA });
         self.add_data(&[0_u8; BLOCK_MEMBERS]);
         writer.add(Section::GroupContexts, contexts);

@@ -4,10 +4,11 @@
 //! groups, and `scan.rs` applies the columns of each group. A row is satisfied if it passes at any node.
 //!
 //! A row that passes without proof is *unsure*, and goes on to columnar evaluation or verification. That is the case if
-//! some condition of the row has no column, or if a subject was not exact at the node. If the groups exhaust their share
+//! some condition of the row has no column, or if a subject was not exact at the node and `owners.rs` cannot settle that. If the groups exhaust their share
 //! of the budget, all members of the remaining groups are unsure.
 
 mod outcomes;
+mod owners;
 mod ranks;
 mod scan;
 mod values;
@@ -20,8 +21,9 @@ use crate::segment::SegmentView;
 use crate::segment::groups::{Groups, NO_KEY, span};
 use crate::segment::predicates::NO_POSTING;
 use outcomes::{Outcome, OutcomeCache, Outcomes};
+use owners::{Doubts, MIN_CONTEXT_NODES, RepeatedOwners};
 use sardonyx_document::NodeId;
-use scan::{GroupScanner, for_common_codes};
+use scan::{GroupScanner, Verdict, for_common_codes};
 use values::Certainty;
 
 /// The groups leave one in this many of the remaining units to the other stages. They stop scanning when they have one
@@ -40,6 +42,7 @@ pub(super) struct GroupMatcher {
     selected: Vec<(usize, bool)>,
     /// The groups whose members are all unsure.
     abandoned: BitSet,
+    doubts: Doubts,
     pub(super) found: FoundRows,
 }
 
@@ -92,6 +95,7 @@ impl GroupMatcher {
             + [&self.abandoned, is_satisfied, is_unsure].into_iter().map(BitSet::memory_bytes).sum::<usize>()
             + self.cache.memory_bytes()
             + self.scanner.memory_bytes()
+            + self.doubts.memory_bytes()
     }
 
     /// Decides the groups of the given contexts, charges the budget, and leaves the result in `found`. `hits` must have
@@ -104,7 +108,7 @@ impl GroupMatcher {
         verifier: &mut LazyVerifier<'a>,
         budget: &mut Budget,
     ) {
-        let GroupMatcher { cache, scanner, nodes, selected, abandoned, found } = self;
+        let GroupMatcher { cache, scanner, nodes, selected, abandoned, doubts, found } = self;
         found.begin(view.all_row_count());
         cache.begin_document(&groups);
         abandoned.reserve(groups.groups.len());
@@ -116,6 +120,7 @@ impl GroupMatcher {
             cache,
             values: Vec::new(),
             node: DOCUMENT_NODE,
+            repeated: RepeatedOwners::new(),
             subject_allowance: budget.limit() / SUBJECT_DIVISOR,
             left: allowance,
         };
@@ -126,6 +131,7 @@ impl GroupMatcher {
                 posting => nodes.extend(hits.nodes(posting)),
             }
             nodes.sort_unstable();
+            let settles_doubts = nodes.len() >= MIN_CONTEXT_NODES;
             for node in nodes.iter() {
                 // Without any units, all keys are unknown. So all groups are abandoned, and further nodes add nothing.
                 let is_spent = outcomes.left == 0;
@@ -138,12 +144,18 @@ impl GroupMatcher {
                     let rows = groups.rows(group..group + 1);
                     found.candidates += rows.len() as u64;
                     if outcomes.left > allowance / RESERVE_DIVISOR {
-                        scanner.scan(group, is_key_known, &mut outcomes, |row, is_proven| found.add(row, is_proven));
+                        scanner.scan(group, is_key_known, &mut outcomes, |row, verdict| match verdict {
+                            Verdict::Doubtful if settles_doubts && !found.is_satisfied.contains(row) => {
+                                doubts.add((group, is_key_known), row);
+                            }
+                            _ => found.add(row, verdict == Verdict::Proven),
+                        });
                     } else {
                         abandoned.insert(group as u32);
                         rows.iter().for_each(|row| found.add(*row, false));
                     }
                 }
+                doubts.settle(scanner, &mut outcomes, 2 * (allowance / RESERVE_DIVISOR), found);
                 if is_spent {
                     break;
                 }
@@ -170,7 +182,7 @@ fn select_groups(context: usize, outcomes: &mut Outcomes<'_, '_>, selected: &mut
         match answer {
             (Certainty::Unknown, _) => selected.extend(groups.map(|group| (group, false))),
             // A key whose owner may repeat also has a column, which makes its rows unsure.
-            (Certainty::Exact | Certainty::Pooled, Outcome::Among) => {
+            (Certainty::Exact | Certainty::Raising | Certainty::Pooled, Outcome::Among) => {
                 let select = |at: usize| selected.push((groups.start + at, true));
                 for_common_codes(&outcomes.cache.codes[keys[key].test as usize], &key_codes[groups.clone()], select);
             }

@@ -3,12 +3,13 @@
 //! A subject is read when the first group needs it at a context node. All groups and columns then share its outcomes.
 //! If an ancestor determines the subject, such as the header of many records, the nodes below it share them too.
 
+use super::owners::{RepeatedOwner, RepeatedOwners};
 use super::values::{BYTES_PER_UNIT, Certainty, SubjectReader, Value};
 use crate::matcher::verify::{DOCUMENT_NODE, LazyVerifier};
 use crate::pattern::conditions::Test;
 use crate::segment::SegmentView;
 use crate::segment::constants::{EncodedConstant, StoredConstant};
-use crate::segment::groups::{Groups, span};
+use crate::segment::groups::{Groups, SubjectRecord, span};
 use sardonyx_document::NodeId;
 use sardonyx_query::eval::compare_numbers;
 use sardonyx_query::eval::tree_axes::Visits;
@@ -30,11 +31,14 @@ pub(super) enum Outcome {
     Except,
 }
 
+/// A document, the node that determines the values of a subject there, and the chosen node of its owner.
+type ReadingPlace = (u64, Option<NodeId>, Option<u32>);
+
 #[derive(Clone, Debug, Default)]
 struct SubjectState {
-    /// The document in which the subject was last read, and the node that determined its values.
-    read_at: (u64, Option<NodeId>),
+    read_at: ReadingPlace,
     certainty: Certainty,
+    owner_nodes: u32,
     /// The units that the subject has cost in that document.
     spent: u64,
 }
@@ -72,6 +76,8 @@ pub(super) struct Outcomes<'o, 'a> {
     pub(super) cache: &'o mut OutcomeCache,
     pub(super) values: Vec<Value<'a>>,
     pub(super) node: NodeId,
+    /// The owners of the pooled subjects that were asked for at the node.
+    pub(super) repeated: RepeatedOwners,
     /// The units that one subject may spend at all nodes together.
     pub(super) subject_allowance: u64,
     /// The units that all groups may still spend.
@@ -88,11 +94,17 @@ impl Outcomes<'_, '_> {
     #[inline]
     pub(super) fn of(&mut self, test: u32) -> (Certainty, Outcome) {
         let subject = self.groups.tests[test as usize].subject as usize;
-        let read_at = (self.cache.document_number, self.anchor(self.groups.subjects[subject].anchor_levels));
+        let SubjectRecord { anchor_levels, owner_number: number, .. } = self.groups.subjects[subject];
+        let owner = self.repeated.iter().find(|owner| owner.number == number).copied();
+        let read_at = (self.cache.document_number, self.anchor(anchor_levels), owner.and_then(|owner| owner.chosen));
         if self.cache.subjects[subject].read_at != read_at {
             self.read(subject, read_at);
         }
-        (self.cache.subjects[subject].certainty, self.cache.outcomes[test as usize])
+        let SubjectState { certainty, owner_nodes: node_count, .. } = self.cache.subjects[subject];
+        if certainty == Certainty::Pooled && owner.is_none() {
+            self.repeated.push(RepeatedOwner { number, node_count, chosen: None });
+        }
+        (certainty, self.cache.outcomes[test as usize])
     }
 
     /// The node that determines a subject at the current node. Beyond the document node there is no ancestor, and all
@@ -104,7 +116,7 @@ impl Outcomes<'_, '_> {
     }
 
     #[inline(never)]
-    fn read(&mut self, subject: usize, read_at: (u64, Option<NodeId>)) {
+    fn read(&mut self, subject: usize, read_at: ReadingPlace) {
         let Groups { subjects, subject_cells, subject_constants, .. } = self.groups;
         let state = &self.cache.subjects[subject];
         let spent = if state.read_at.0 == read_at.0 { state.spent } else { 0 };
@@ -122,7 +134,7 @@ impl Outcomes<'_, '_> {
             allowance: Visits::new(allowance),
             values: &mut self.values,
         };
-        let mut certainty = reader.read(&subjects[subject], self.node);
+        let (mut certainty, owner_nodes) = reader.read(&subjects[subject], self.node, read_at.2);
         let mut left = reader.allowance.left();
         for test in span(subjects, subject, |subject| subject.first_test) {
             let kind = self.groups.tests[test].test.get();
@@ -135,7 +147,8 @@ impl Outcomes<'_, '_> {
             left = left.saturating_sub(cost + self.cache.codes[test].len() as u64);
         }
         self.charge(allowance - left);
-        self.cache.subjects[subject] = SubjectState { read_at, certainty, spent: spent + allowance - left };
+        self.cache.subjects[subject] =
+            SubjectState { read_at, certainty, owner_nodes, spent: spent + allowance - left };
     }
 
     fn cost_of(&self, test: Test, value: &Value<'_>) -> usize {

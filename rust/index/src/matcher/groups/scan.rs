@@ -14,6 +14,16 @@ use std::ops::Range;
 /// The words of bits, or the entries of a list, that one unit of the budget pays for.
 const WORDS_PER_UNIT: usize = 8;
 
+/// What the columns say about a member that passes them all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Proven,
+    /// A subject was not exact. Scans at the single nodes of its owner can tell more.
+    Doubtful,
+    /// The member has to be evaluated.
+    Unsure,
+}
+
 /// The bits of a column's positions, which are reused from column to column.
 #[derive(Debug, Default)]
 struct ColumnBits {
@@ -31,8 +41,8 @@ pub(super) struct GroupScanner {
     backend: Backend,
     /// The members that have passed all columns so far.
     alive: Vec<u64>,
-    /// The members that need evaluation if they stay alive.
-    unsure: Vec<u64>,
+    /// The members that have passed a column only by a subject that is not exact.
+    doubtful: Vec<u64>,
     column: ColumnBits,
 }
 
@@ -49,27 +59,27 @@ fn positions(bits: &[u64]) -> impl Iterator<Item = usize> {
 impl GroupScanner {
     pub(super) fn memory_bytes(&self) -> usize {
         let ColumnBits { pending, doubtful, hit } = &self.column;
-        [&self.alive, &self.unsure, pending, doubtful, hit].iter().map(|bits| bits.capacity() * size_of::<u64>()).sum()
+        [&self.alive, &self.doubtful, pending, doubtful, hit]
+            .iter()
+            .map(|bits| bits.capacity() * size_of::<u64>())
+            .sum()
     }
 
-    /// Calls `report` with the row of each member that passes all columns, and whether that proves its filter. With
-    /// `is_key_known` false, nothing is proven.
+    /// Calls `report` with the row of each member that passes all columns. With `is_key_known` false, nothing is
+    /// proven.
     pub(super) fn scan(
         &mut self,
         group: usize,
         is_key_known: bool,
         outcomes: &mut Outcomes<'_, '_>,
-        mut report: impl FnMut(u32, bool),
+        mut report: impl FnMut(u32, Verdict),
     ) {
         let Groups { groups, columns, data, .. } = outcomes.groups;
         let rows = outcomes.groups.rows(group..group + 1);
         let words = rows.len().div_ceil(BLOCK_MEMBERS);
         fill(&mut self.alive, words, u64::MAX);
         self.alive[words - 1] >>= words * BLOCK_MEMBERS - rows.len();
-        fill(&mut self.unsure, words, if is_key_known { 0 } else { u64::MAX });
-        if is_key_known && groups[group].inexact != NO_DATA {
-            self.unsure.copy_from_slice(&data[groups[group].inexact as usize..][..words]);
-        }
+        fill(&mut self.doubtful, words, 0);
         for number in span(groups, group, |group| group.first_column) {
             let terms = span(columns, number, |column| column.first_term);
             let column_data = &data[columns[number].data as usize..];
@@ -79,8 +89,22 @@ impl GroupScanner {
             }
         }
         let mut count = 0;
-        for ((alive, unsure), rows) in self.alive.iter().zip(&self.unsure).zip(rows.chunks(BLOCK_MEMBERS)) {
-            set_bits(*alive).for_each(|bit| report(rows[bit as usize], unsure >> bit & 1 == 0));
+        let word_of = |bits: u32, at: usize| if bits == NO_DATA { 0 } else { data[bits as usize + at] };
+        for (at, (alive, rows)) in self.alive.iter().zip(rows.chunks(BLOCK_MEMBERS)).enumerate() {
+            if *alive == 0 {
+                continue;
+            }
+            let inexact = if is_key_known { word_of(groups[group].inexact, at) } else { u64::MAX };
+            let unproven = self.doubtful[at] | inexact;
+            let doubtful = self.doubtful[at] & !word_of(groups[group].shared_owner, at);
+            for bit in set_bits(*alive) {
+                let verdict = match (unproven >> bit & 1, doubtful >> bit & 1) {
+                    (0, _) => Verdict::Proven,
+                    (_, 0) => Verdict::Unsure,
+                    _ => Verdict::Doubtful,
+                };
+                report(rows[bit as usize], verdict);
+            }
             count += alive.count_ones() as usize;
         }
         outcomes.charge(1 + ((words + count) / WORDS_PER_UNIT) as u64);
@@ -92,7 +116,7 @@ impl GroupScanner {
         column.pending.extend(self.alive.iter().zip(has_clause).map(|(alive, has_clause)| alive & has_clause));
         column.apply_terms(terms, count, self.backend, outcomes);
         self.alive.iter_mut().zip(&column.pending).for_each(|(alive, failed)| *alive &= !failed);
-        self.unsure.iter_mut().zip(&column.doubtful).for_each(|(unsure, doubtful)| *unsure |= doubtful);
+        self.doubtful.iter_mut().zip(&column.doubtful).for_each(|(known, doubtful)| *known |= doubtful);
     }
 
     fn scan_sparse(&mut self, members: &[u16], terms: Range<usize>, outcomes: &mut Outcomes<'_, '_>) {
@@ -109,7 +133,7 @@ impl GroupScanner {
             self.alive[word] &= !(1 << bit);
         }
         for (word, bit) in positions(&column.doubtful).map(|position| place(members[position])) {
-            self.unsure[word] |= 1 << bit;
+            self.doubtful[word] |= 1 << bit;
         }
     }
 }
@@ -128,13 +152,14 @@ impl ColumnBits {
             let (certainty, outcome) = outcomes.of(term.test);
             let (outcome, is_negated) = match certainty {
                 Certainty::Failed => continue,
+                Certainty::Raising if is_negated => continue,
                 Certainty::Unknown => (Outcome::Everything, false),
                 Certainty::Pooled if is_negated => (Outcome::Everything, false),
-                Certainty::Pooled | Certainty::Exact => (outcome, is_negated),
+                Certainty::Pooled | Certainty::Exact | Certainty::Raising => (outcome, is_negated),
             };
             // The second call takes back the positions that are still pending, which leaves those that have just passed.
             let toggle_doubts = |bits: &mut ColumnBits| {
-                if certainty != Certainty::Exact {
+                if matches!(certainty, Certainty::Pooled | Certainty::Unknown) {
                     bits.doubtful.resize(bits.pending.len(), 0);
                     bits.doubtful.iter_mut().zip(&bits.pending).for_each(|(doubtful, pending)| *doubtful ^= pending);
                 }

@@ -12,7 +12,7 @@ use sardonyx_query::eval::{Computed, EvaluateError, Evaluator, Focus, NodeRef, V
 use sardonyx_query::ir::cells::{Axis, Cell, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, StepId};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::key::{self, KeyKind};
-use sardonyx_query::library::{Atomic, Item, Text};
+use sardonyx_query::library::{Atomic, AtomicType, Item, Text, cast};
 use smallvec::SmallVec;
 
 /// The bytes of text that one unit of the budget pays for.
@@ -33,9 +33,11 @@ pub(super) enum Certainty {
     Exact,
     /// The owner has no node, or the subject raised a dynamic error. No test passes, and no negation either.
     Failed,
+    /// Comparing a further value raises a dynamic error. These decide each test, and no negation passes.
+    Raising,
     /// The owner has several nodes, and these are the values of all. A test that they fail fails at each node.
     Pooled,
-    /// Nothing is known, because the subject costs too much or a comparison could raise an error.
+    /// Nothing is known, because the subject costs too much or a comparison needs more than the order keys.
     #[default]
     Unknown,
 }
@@ -68,26 +70,35 @@ pub(super) struct SubjectReader<'r, 'a> {
 }
 
 impl<'a> SubjectReader<'_, 'a> {
-    /// Appends the subject's values at a context node to `values`.
-    pub(super) fn read(&mut self, subject: &SubjectRecord, node: NodeId) -> Certainty {
-        self.try_read(subject, node).unwrap_or(Certainty::Unknown)
+    /// Appends the subject's values at a context node to `values`, for all nodes of its owner or for the `chosen` one.
+    /// Also returns the number of these nodes.
+    pub(super) fn read(&mut self, subject: &SubjectRecord, node: NodeId, chosen: Option<u32>) -> (Certainty, u32) {
+        self.try_read(subject, node, chosen).unwrap_or((Certainty::Unknown, 0))
     }
 
-    fn try_read(&mut self, subject: &SubjectRecord, node: NodeId) -> Result<Certainty, Unknown> {
+    fn try_read(
+        &mut self,
+        subject: &SubjectRecord,
+        node: NodeId,
+        chosen: Option<u32>,
+    ) -> Result<(Certainty, u32), Unknown> {
         let reading = subject.reading.get();
         let owners = self.nodes(subject.owner, node)?;
-        let mut has_failed = false;
-        for owner in &owners {
+        let owners = chosen.map_or(&owners[..], |at| &owners[at as usize..][..1]);
+        let mut last = Certainty::Exact;
+        for owner in owners {
             for node in self.nodes(subject.path, *owner)? {
-                // The predicate of a path takes an error for false.
-                has_failed |= !self.add_values(subject.value, reading, node)? && subject.path == NONE;
+                last = self.add_values(subject.value, reading, node)?;
             }
         }
-        Ok(match owners.len() {
-            1 if !has_failed => Certainty::Exact,
-            0 | 1 => Certainty::Failed,
+        let certainty = match owners.len() {
+            0 => Certainty::Failed,
+            1 if subject.path == NONE => last,
+            // The predicate of a path takes an error for false.
+            1 => Certainty::Exact,
             _ => Certainty::Pooled,
-        })
+        };
+        Ok((certainty, owners.len() as u32))
     }
 
     fn query(&self, root: ExprId) -> Query<'a> {
@@ -165,8 +176,8 @@ impl<'a> SubjectReader<'_, 'a> {
         walk(self.document, node, step.axis, &self.allowance, visit).map(drop)
     }
 
-    /// Appends the values of an expression at a node. Returns false if it raises a dynamic error.
-    fn add_values(&mut self, expr: ExprId, reading: Reading, node: NodeId) -> Result<bool, Unknown> {
+    /// Appends the values of an expression at a node.
+    fn add_values(&mut self, expr: ExprId, reading: Reading, node: NodeId) -> Result<Certainty, Unknown> {
         let query = self.query(expr);
         match reading {
             Reading::Truth => {
@@ -177,26 +188,33 @@ impl<'a> SubjectReader<'_, 'a> {
                     })?,
                 };
                 self.values.extend((truth == Some(true)).then_some(Value::Number(1.0)));
-                Ok(truth.is_some())
+                Ok(if truth.is_some() { Certainty::Exact } else { Certainty::Failed })
             }
-            Reading::Values if self.add_direct_values(expr, node)? => Ok(true),
+            Reading::Values if self.add_direct_values(expr, node)? => Ok(Certainty::Exact),
             Reading::Values => {
                 match self.evaluate(|evaluator, constants| evaluator.computed(query, expr, constants, node))? {
                     Some(Computed::Number(number)) => self.values.push(Value::Number(number)),
                     Some(Computed::Texts(texts)) => self.values.extend(texts.into_iter().map(Value::Text)),
-                    None => return Ok(false),
+                    None => return Ok(Certainty::Failed),
                 }
-                Ok(true)
+                Ok(Certainty::Exact)
             }
             Reading::Atoms { kind, is_general } => {
                 let items = self
                     .evaluate(|evaluator, constants| evaluator.items_at(query, expr, constants, &Item::Node(node)))?;
-                for item in items.filter(|items| is_general || items.len() <= 1).ok_or(Unknown)? {
+                let Some(items) = items.filter(|items| is_general || items.len() <= 1) else {
+                    return Ok(Certainty::Failed);
+                };
+                let mut certainty = Certainty::Exact;
+                for item in items {
                     let Item::Atomic(atom) = item else { return Err(Unknown) };
                     self.spend((atom.read_bytes() / BYTES_PER_UNIT) as u64)?;
-                    self.values.push(compared_value(atom, kind, is_general).ok_or(Unknown)?);
+                    match compared_value(atom, kind, is_general)? {
+                        Some(value) => self.values.push(value),
+                        None => certainty = Certainty::Raising,
+                    }
                 }
-                Ok(true)
+                Ok(certainty)
             }
         }
     }
@@ -230,15 +248,24 @@ impl<'a> SubjectReader<'_, 'a> {
     }
 }
 
-/// The string or the order key of an atomic value. `None` if comparing it with a constant of the kind could fail, or
-/// needs more than the key.
-fn compared_value(atom: Atomic<'_>, kind: Option<KeyKind>, is_general: bool) -> Option<Value<'_>> {
-    match (kind, atom) {
-        (None, Atomic::String(text) | Atomic::Untyped(text)) => Some(Value::Text(text)),
-        (None, _) => None,
-        (Some(kind), atom) => {
-            let key = key::of_value(&atom, kind, is_general);
-            (!key.is_nan() && key::is_exact(atom.atomic_type(), kind)).then_some(Value::Number(key))
-        }
+/// The string or the order key of an atomic value, or `None` for a text that cannot be cast to the type of the constants.
+///
+/// # Errors
+/// If the comparison could fail in another way, or needs more than the key.
+fn compared_value(atom: Atomic<'_>, kind: Option<KeyKind>, is_general: bool) -> Result<Option<Value<'_>>, Unknown> {
+    let Some(kind) = kind else {
+        let (Atomic::String(text) | Atomic::Untyped(text)) = atom else { return Err(Unknown) };
+        return Ok(Some(Value::Text(text)));
+    };
+    let key = key::of_value(&atom, kind, is_general);
+    if !key.is_nan() && key::is_exact(atom.atomic_type(), kind) {
+        return Ok(Some(Value::Number(key)));
+    }
+    let to = if kind == KeyKind::Decimal { AtomicType::Double } else { kind.atomic_type() };
+    let is_untyped = is_general && matches!(atom, Atomic::Untyped(_));
+    if is_untyped && cast(&atom, to).is_err_and(|failure| failure.as_overflow().is_none()) {
+        Ok(None)
+    } else {
+        Err(Unknown)
     }
 }

@@ -39,7 +39,7 @@ impl Translation {
         let ancestor = StepChain { start: PathStart::Context, steps: vec![PARENT; conjunct.levels_up as usize] };
         let [preferred, fallback] = [false, true].map(|is_fallback| {
             let mut translator = Translator { builder: &mut builder, is_fallback, is_exact: true, depth: 0 };
-            let clauses = translator.clauses(root, &Owner { path: ancestor.clone(), may_repeat: false });
+            let clauses = translator.clauses(root, &Owner { path: ancestor.clone(), quantifier: NONE });
             Clauses { clauses, is_exact: translator.is_exact }
         });
         Translation { fallback: (fallback != preferred).then_some(fallback), preferred }
@@ -72,8 +72,9 @@ impl StepChain {
 /// The [owner](Subject::owner) of the literals that are being translated.
 struct Owner {
     path: StepChain,
-    /// False for the context node and its ancestors, of which there is exactly one.
-    may_repeat: bool,
+    /// The expression that asks for a node of the path. It is [`NONE`] for the context node and its ancestors, of which
+    /// there is exactly one.
+    quantifier: ExprId,
 }
 
 /// A path that selects a node exactly if one node of `nodes` satisfies all `conditions`.
@@ -131,9 +132,9 @@ impl Translator<'_> {
                 self.is_exact &= literals.is_some();
                 literals.into_iter().flatten().map(|literal| vec![literal]).collect()
             }
-            _ => match self.split(expr).filter(|split| !owner.may_repeat && self.needs_owner(split)) {
+            _ => match self.split(expr).filter(|split| owner.quantifier == NONE && self.needs_owner(split)) {
                 Some(SplitPath { nodes, conditions }) => {
-                    let owner = Owner { path: owner.path.then(&nodes), may_repeat: true };
+                    let owner = Owner { path: owner.path.then(&nodes), quantifier: expr };
                     conditions.into_iter().flat_map(|condition| self.clauses(condition, &owner)).collect()
                 }
                 None => self.single_clause(expr, owner),
@@ -299,7 +300,14 @@ impl Translator<'_> {
         let subject = Subject::new(&self.builder.cells, parts, reading);
         self.builder.cells.truncate(before);
         let (subject, subject_slots) = subject?;
-        Some(Literal { subject, subject_slots, test, operand, is_negated: place.is_negated })
+        Some(Literal {
+            subject,
+            subject_slots,
+            test,
+            operand,
+            is_negated: place.is_negated,
+            quantifier: place.owner.quantifier,
+        })
     }
 
     /// The expression of a path, or [`NONE`] for the context node.

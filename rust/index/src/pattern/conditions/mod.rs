@@ -15,7 +15,7 @@ pub(crate) use clauses::Translation;
 pub(crate) use context::{Conjunct, Conjuncts};
 pub(crate) use subject::{Reading, Subject};
 
-use sardonyx_query::ir::cells::CompareOp;
+use sardonyx_query::ir::cells::{CompareOp, ExprId};
 use sardonyx_query::library::AtomicType;
 use smallvec::SmallVec;
 
@@ -72,6 +72,8 @@ pub(crate) struct Literal {
     pub(crate) test: Test,
     pub(crate) operand: Option<Operand>,
     pub(crate) is_negated: bool,
+    /// Equal for the literals of a conjunct that must hold at the same node of their owner.
+    pub(crate) quantifier: ExprId,
 }
 
 /// Literals of which at least one must hold.

@@ -24,8 +24,8 @@ pub(crate) enum Reading {
 ///
 /// It has up to three parts, each read at the nodes of the one before. In `offer[price[. > ?] and shop = ?]`, the
 /// first literal has the `owner` `offer`, the `path` `price` and the `value` `.`. A literal holds if it holds at any node
-/// of `path`. But the literals of one `owner` must all hold at the same node, so they decide a row only if there is
-/// at most one such node.
+/// of `path`. But the literals of one `owner` must all hold at the same node, so they decide a row only when they are
+/// read at one node.
 ///
 /// The cells are copies, with the slots numbered from 0 in a fixed order, so that equal subjects have equal cells.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -47,6 +47,12 @@ impl Subject {
         let [owner, path, value] = parts.map(|root| if root == NONE { NONE } else { copier.copy(root) });
         let subject = Subject { cells: copier.cells, owner, path, value, reading };
         (copier.visited <= MAX_CELLS).then_some((subject, copier.slots))
+    }
+
+    /// The cells of the owner, and the number of their constants. They come first in the subject.
+    pub(crate) fn owner_cells(&self) -> (&[Cell], usize) {
+        let cells = &self.cells[..self.owner.wrapping_add(1) as usize];
+        (cells, cells.iter().filter_map(|cell| cell.slot()).count())
     }
 
     /// Whether each of its constants only selects nodes by an equality, as in `param[@name = 'rooms']`.
