@@ -43,6 +43,7 @@ BENCHMARKS = {
     "payments": "the rule for missing payments: a statement with 100,000 open invoices against 1,000",
     "totals": "GROUP … HAVING on a key with a million documents, and with thresholds among the totals of 1,000 windows",
     "shapes": "many subscriptions of one shape, of which few match: over 100 shapes, each against the bare parse",
+    "alternatives": "rules with nested alternatives or local-name(), beside the plain filters with the same answers",
     "plan_shapes": "10,000 transformations or joins that differ in their thresholds, against the bare parse",
     "composed": "10,000 subscriptions of each of 200 generated shapes in each language, against the bare parse",
     "records": "queries that relate records, such as joins, ranks and running totals, against the bare parse",
@@ -119,6 +120,7 @@ _COMPARING = (
     "spark_files",
 )
 _SIZED = (
+    "alternatives",
     "percolator",
     "searches_from_forms",
     "esper",
