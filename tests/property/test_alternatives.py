@@ -26,7 +26,7 @@ def populated(rows: list[dict[str, str]], settings: BrokerSettings | None = None
     naive = Broker(matcher="naive")
     assert not broker.register_many(rows).refused
     naive.register_many(rows)
-    assert broker.stats()["part_entry_owners_bytes"] > 0
+    assert broker.stats()["part_entry_origins_bytes"] > 0
     return broker, naive
 
 

@@ -478,7 +478,7 @@ impl SegmentBuilder {
         }
     }
 
-    /// Renumbers the subscriptions and entries in row order, and writes their ids, streams, namespace bindings and owners.
+    /// Renumbers the subscriptions and entries in row order, and writes their ids, streams, namespace bindings and origins.
     fn write_subscriptions(&self, row_numbers: &[u32], row_count: u32, writer: &mut ImageWriter) {
         // A counting sort by row, which is stable and takes linear time.
         let mut starts = vec![0u32; row_count as usize + 1];
@@ -500,8 +500,8 @@ impl SegmentBuilder {
         if !entries.is_empty() {
             let mut final_numbers = vec![0u32; order.len()];
             order.iter().zip(0..).for_each(|(number, final_number)| final_numbers[*number as usize] = final_number);
-            let owner = |entry: u32| final_numbers[self.entries[entry as usize - order.len()].subscription as usize];
-            writer.add(Section::EntryOwners, entries.into_iter().map(owner).collect());
+            let origin = |entry: u32| final_numbers[self.entries[entry as usize - order.len()].subscription as usize];
+            writer.add(Section::EntryOrigins, entries.into_iter().map(origin).collect());
         }
         let mut bytes = Vec::with_capacity(self.ids.byte_count());
         let mut offsets = Vec::with_capacity(order.len() + 1);

@@ -4,7 +4,7 @@
 //! rows of those postings (`decide/`). Finally it retries the rows that exceeded their allowance. The cost of a
 //! document depends on the postings that it hits, and not on the number of subscriptions.
 
-use super::alternatives::SatisfiedOwners;
+use super::alternatives::SatisfiedOrigins;
 use super::decide::{self, Decider, DeciderBuffers, Decisions, RowCounts};
 use super::postponed;
 use super::recent::RecentDocuments;
@@ -57,7 +57,7 @@ pub(super) struct SegmentCaches {
     symbols: DocumentSymbols,
     symbol_cache: SymbolCache,
     buffers: DeciderBuffers,
-    owners: SatisfiedOwners,
+    origins: SatisfiedOrigins,
     rows: RowCounts,
 }
 
@@ -69,7 +69,7 @@ impl SegmentCaches {
             symbols: DocumentSymbols::default(),
             symbol_cache: SymbolCache::default(),
             buffers: DeciderBuffers::default(),
-            owners: SatisfiedOwners::default(),
+            origins: SatisfiedOrigins::default(),
             rows: RowCounts::default(),
         })
     }
@@ -87,7 +87,7 @@ impl SegmentCaches {
             Decider::new(&index, &self.walker, document, &self.symbols, &mut self.buffers, budget, satisfied).run_all();
         // Let the estimate shrink slowly, since a vector that is too small has to be copied.
         self.walker.expected_ranges = decisions.satisfied.len().max(self.walker.expected_ranges * 7 / 8);
-        self.owners.resolve(segment, &mut decisions.satisfied, &mut decisions.postponed);
+        self.origins.resolve(segment, &mut decisions.satisfied, &mut decisions.postponed);
         decisions
     }
 
@@ -114,7 +114,7 @@ impl SegmentCaches {
         let decider =
             Decider::new(&index, &self.walker, document, &self.symbols, &mut self.buffers, budget, Vec::new());
         let mut decisions = decider.for_targets(tally).run_all();
-        self.owners.resolve(segment, &mut decisions.satisfied, &mut decisions.postponed);
+        self.origins.resolve(segment, &mut decisions.satisfied, &mut decisions.postponed);
         self.rows += decisions.rows;
         decisions.postponed
     }
@@ -265,7 +265,7 @@ impl Inverted {
             let (states, bytes, clears) = caches.walker.statistics();
             total.path_states += states;
             total.cache_bytes += bytes + caches.buffers.memory_bytes() + caches.symbol_cache.memory_bytes();
-            total.cache_bytes += caches.owners.memory_bytes();
+            total.cache_bytes += caches.origins.memory_bytes();
             total.path_cache_clears += clears;
             total.rows += caches.rows;
         }

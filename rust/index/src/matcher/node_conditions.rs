@@ -2,7 +2,7 @@
 //!
 //! Postings describe paths from the document node, so only columnar evaluation and verification take part.
 
-use super::alternatives::SatisfiedOwners;
+use super::alternatives::SatisfiedOrigins;
 use super::columnar::{ColumnarEvaluator, CommonResults};
 use super::results::append;
 use crate::budget::Budget;
@@ -32,7 +32,7 @@ pub fn match_nodes(
     let allowance = (*remaining / nodes.len().max(1) as u64).saturating_mul(MAX_SHARES);
     let (mut columnar, mut common) = (ColumnarEvaluator::default(), CommonResults::default());
     let (mut satisfied, mut to_verify, mut constants) = (Vec::new(), Vec::new(), Vec::new());
-    let mut owners = SatisfiedOwners::default();
+    let mut origins = SatisfiedOrigins::default();
     for node in nodes.iter().copied() {
         let mut budget = Budget::whole(allowance.min(*remaining));
         satisfied.clear();
@@ -62,7 +62,7 @@ pub fn match_nodes(
         });
         *remaining -= budget.limit() - budget.left();
         outcome?;
-        owners.resolve(segment, &mut satisfied, &mut Vec::new());
+        origins.resolve(segment, &mut satisfied, &mut Vec::new());
         *remaining = remaining.checked_sub(report(&satisfied))?;
     }
     Some(())

@@ -13,7 +13,7 @@ use super::postponed::{self, VerdictSink};
 use super::results::{Failure, Matches, append};
 use crate::Snapshot;
 use crate::population::{PopulationSegment as _, Tombstones};
-use crate::segment::alternatives::Owners;
+use crate::segment::alternatives::Origins;
 use crate::segment::{ANY_STREAM, Segment};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -57,8 +57,8 @@ impl SegmentTargets {
                 targets.routes.len() as RouteId - 1
             }));
         }
-        for owner in segment.owners().of_entries {
-            targets.route_of.push(targets.route_of(*owner));
+        for origin in segment.origins().of_entries {
+            targets.route_of.push(targets.route_of(*origin));
         }
         targets
     }
@@ -169,7 +169,7 @@ impl RoutingProgress<'_> {
             targets,
             numbers,
             removed: &entry.removed,
-            owners: entry.segment.owners(),
+            origins: entry.segment.origins(),
             stream: stream.and_then(|name| entry.segment.stream_number(name)).unwrap_or(ANY_STREAM),
             closed: &mut self.closed,
             open_count: &mut self.open_count,
@@ -196,8 +196,8 @@ pub(crate) struct TargetTally<'a> {
     targets: &'a SegmentTargets,
     numbers: &'a [u32],
     removed: &'a Tombstones,
-    /// The methods accept an entry in place of its owner.
-    owners: Owners<'a>,
+    /// The methods accept an entry in place of its origin.
+    origins: Origins<'a>,
     /// The number of the document's stream in this segment.
     stream: u32,
     closed: &'a mut [bool],
@@ -226,7 +226,7 @@ impl TargetTally<'_> {
 
     #[inline]
     fn is_removed(&self, subscription: u32) -> bool {
-        self.removed.contains(self.owners.of(subscription))
+        self.removed.contains(self.origins.of(subscription))
     }
 
     /// Whether a subscription belongs to the route and was not removed.
@@ -248,7 +248,7 @@ impl TargetTally<'_> {
         if decides {
             let (target, _) = self.targets.routes[route as usize];
             self.close(target);
-            self.found.push((self.segment, self.owners.of(subscription)));
+            self.found.push((self.segment, self.origins.of(subscription)));
         }
         decides
     }

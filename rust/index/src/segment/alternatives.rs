@@ -1,7 +1,7 @@
 //! Connects the rows of alternatives with the subscriptions whose filters were split into them.
 //!
 //! These rows and their signatures come after the written ones. In place of subscriptions they have *entries*, whose
-//! numbers continue those of the subscriptions, and each entry names one subscription as its *owner*. So the stages of
+//! numbers continue those of the subscriptions, and each entry names one subscription as its *origin*. So the stages of
 //! the matcher treat all rows alike, and only their results are translated.
 
 use super::image::Section;
@@ -9,16 +9,16 @@ use super::{Segment, Signature};
 use hashbrown::HashSet;
 use smallvec::SmallVec;
 
-/// The owners of the entries of a segment.
+/// The origins of the entries of a segment.
 #[derive(Clone, Copy, Debug)]
-pub struct Owners<'a> {
+pub struct Origins<'a> {
     /// The number of the first entry, which is the count of the subscriptions.
     pub(crate) first_entry: u32,
     pub(crate) of_entries: &'a [u32],
 }
 
-impl Owners<'_> {
-    /// The owner of an entry. A subscription is its own owner.
+impl Origins<'_> {
+    /// The origin of an entry. A subscription is its own origin.
     #[inline]
     pub fn of(&self, number: u32) -> u32 {
         number.checked_sub(self.first_entry).map_or(number, |entry| self.of_entries[entry as usize])
@@ -27,8 +27,8 @@ impl Owners<'_> {
 
 impl Segment {
     #[inline]
-    pub fn owners(&self) -> Owners<'_> {
-        Owners { first_entry: self.ids().len() as u32, of_entries: self.image.section(Section::EntryOwners) }
+    pub fn origins(&self) -> Origins<'_> {
+        Origins { first_entry: self.ids().len() as u32, of_entries: self.image.section(Section::EntryOrigins) }
     }
 
     /// The rows under which the index finds a subscription: its own row, or those of its alternatives.
@@ -42,14 +42,14 @@ impl Segment {
         if !own.0.is_split {
             return SmallVec::from([own]);
         }
-        let owners = self.owners();
-        let entries = self.entries_by_owner.get_or_init(|| {
-            let mut entries: Vec<u32> = (owners.first_entry..).take(owners.of_entries.len()).collect();
-            entries.sort_by_key(|entry| owners.of(*entry));
+        let origins = self.origins();
+        let entries = self.entries_by_origin.get_or_init(|| {
+            let mut entries: Vec<u32> = (origins.first_entry..).take(origins.of_entries.len()).collect();
+            entries.sort_by_key(|entry| origins.of(*entry));
             entries
         });
-        let later = &entries[entries.partition_point(|entry| owners.of(*entry) < subscription)..];
-        later.iter().copied().take_while(|entry| owners.of(*entry) == subscription).map(with_signature).collect()
+        let later = &entries[entries.partition_point(|entry| origins.of(*entry) < subscription)..];
+        later.iter().copied().take_while(|entry| origins.of(*entry) == subscription).map(with_signature).collect()
     }
 
     /// Prints the atoms under which a subscription is found, for explanations. There are none if it is a candidate for

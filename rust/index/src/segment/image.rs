@@ -67,7 +67,7 @@ sections! {
     /// The first subscription or entry of each row (u32).
     RowSubscriptions,
     /// The subscription of each entry (u32, `alternatives.rs`).
-    EntryOwners,
+    EntryOrigins,
     /// The subscription ids. This section and the next two are laid out like the string constants.
     IdBytes,
     IdOffsets,

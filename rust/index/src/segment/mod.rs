@@ -152,8 +152,8 @@ pub struct Segment {
     /// Finds signatures by a hash of their expression. Used only for warnings about slow filters.
     forms: OnceLock<FormIndex>,
     has_long_number: OnceLock<bool>,
-    /// The entries, sorted by their owners. Used only for warnings and explanations.
-    entries_by_owner: OnceLock<Vec<u32>>,
+    /// The entries, sorted by their origins. Used only for warnings and explanations.
+    entries_by_origin: OnceLock<Vec<u32>>,
 }
 
 impl Segment {
@@ -178,7 +178,7 @@ impl Segment {
             searchers: SearcherCache::default(),
             forms: OnceLock::new(),
             has_long_number: OnceLock::new(),
-            entries_by_owner: OnceLock::new(),
+            entries_by_origin: OnceLock::new(),
         })
     }
 
@@ -348,7 +348,7 @@ impl Segment {
     #[inline(always)]
     pub fn view(&self) -> SegmentView<'_> {
         let row_subscriptions: &[u32] = self.image.section(Section::RowSubscriptions);
-        let entries: &[u32] = self.image.section(Section::EntryOwners);
+        let entries: &[u32] = self.image.section(Section::EntryOrigins);
         let facts: &[u64] = self.image.section(Section::Facts);
         SegmentView {
             strings: self.strings(),

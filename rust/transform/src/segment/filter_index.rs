@@ -113,7 +113,7 @@ impl FilterIndex {
             let look_ups = key.without_form();
             for row in signature.rows.clone() {
                 view.constants(&signature, row, &mut constants);
-                for number in view.subscriptions_of(row).map(|number| segment.owners().of(number) as usize) {
+                for number in view.subscriptions_of(row).map(|number| segment.origins().of(number) as usize) {
                     let plan = self.plans[number];
                     let form = of_form(plan).filter(|_| self.numbers[number] == 0);
                     for group in

@@ -241,7 +241,7 @@ impl Segment {
                     members.extend(view.subscriptions_of(row).map(|number| Member {
                         group,
                         variant,
-                        subscription: self.owners().of(number),
+                        subscription: self.origins().of(number),
                     }));
                 }
             }
