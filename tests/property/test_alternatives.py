@@ -9,14 +9,14 @@ import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, Limits
 from tests.property.profiles import SEED, rounds
-from tests.support.generators import nested_conditions
+from tests.support.generators import nested_rules
 from tests.support.generators.pick import Pick, RandomPick
 
 
 def rules(pick: Pick, count: int) -> list[dict[str, str]]:
     """Filters in one language, some of which several subscriptions share."""
     language = pick.of(("xpath", "xpath3"))
-    queries = [nested_conditions.path(pick) for _ in range(count)]
+    queries = [nested_rules.path(pick) for _ in range(count)]
     queries += [pick.of(queries) for _ in range(count // 10)]
     return [{"id": f"{at % 97}\n{at}", "query": query, "language": language} for at, query in enumerate(queries)]
 
@@ -40,10 +40,13 @@ def test_answers_are_those_of_the_naive_matcher_through_edits_and_saving(count: 
     matched = asked = 0
     for seed in range(count):
         pick = RandomPick(SEED * 1_000_003 + seed)
-        rows = [row | {"stream": pick.of((None, None, "north", "south"))} for row in rules(pick, 300)]
+        rows = [
+            row | {"stream": pick.of((None, None, "north", "south"))}
+            for row in rules(pick, 3_000 if seed % 20 == 19 else 300)
+        ]
         broker, naive = populated(rows)
         for step in range(3):
-            for payload in (nested_conditions.document(pick) for _ in range(5)):
+            for payload in (nested_rules.document(pick) for _ in range(5)):
                 document = Document("1", payload, "north")
                 expected = set(naive.match(document))
                 assert differences(broker.match(document), expected, naive) == [], payload
@@ -66,7 +69,7 @@ def test_a_small_budget_leaves_rules_undecided_once_but_none_wrong(count: int, c
     for seed in range(count):
         pick = RandomPick(SEED * 1_000_003 + seed)
         broker, naive = populated(rules(pick, 150), BrokerSettings(limits=Limits(cost_limit=cost_limit)))
-        for payload in (nested_conditions.document(pick) for _ in range(4)):
+        for payload in (nested_rules.document(pick) for _ in range(4)):
             done = broker.match_batch([payload])
             undecided = done.errors["subscription_id"].to_pylist()
             assert len(undecided) == len(set(undecided))
@@ -82,7 +85,7 @@ def test_targets_are_those_of_the_naive_matcher(count: int) -> None:
         removed = [row["id"] for row in rows if pick.chance(20)]
         for changed in (broker, naive):
             changed.unregister(removed)
-        for payload in (nested_conditions.document(pick) for _ in range(6)):
+        for payload in (nested_rules.document(pick) for _ in range(6)):
             matches, errors = map(pa.record_batch, broker.index.route_batch(pa.array([payload], pa.binary())))
             found = matches["subscription_id"].to_pylist()
             expected = naive.match(payload)
@@ -106,8 +109,8 @@ def test_transformations_give_the_results_and_errors_that_they_give_unsplit(coun
 
     for seed in range(count):
         pick = RandomPick(SEED * 1_000_003 + seed)
-        queries = {str(at): f"for $f in {nested_conditions.path(pick)} return <f>{{$f/@id}}</f>" for at in range(60)}
-        payloads = [nested_conditions.document(pick) for _ in range(10)]
+        queries = {str(at): f"for $f in {nested_rules.path(pick)} return <f>{{$f/@id}}</f>" for at in range(60)}
+        payloads = [nested_rules.document(pick) for _ in range(10)]
         results, errors = outcomes(queries, payloads)
         references = [outcomes(dict(few), payloads) for few in batched(queries.items(), 2, strict=True)]
         assert results and results == set().union(*(own for own, _ in references))
@@ -118,14 +121,14 @@ def test_transformations_give_the_results_and_errors_that_they_give_unsplit(coun
 def test_joins_pair_the_nodes_that_the_evaluator_selects(count: int) -> None:
     for seed in range(count):
         pick = RandomPick(SEED * 1_000_003 + seed)
-        conditions = {str(at): nested_conditions.condition(pick) for at in range(80)}
+        conditions = {str(at): nested_rules.condition(pick) for at in range(80)}
         broker = Broker()
         naive = Broker(matcher="naive")
         join = "/ads/flat[{}][@id->a] FOLLOWED BY{{a = b, 1 s}} /visit[@flat->b]"
         assert not broker.register_many((name, join.format(each), "xscl") for name, each in conditions.items()).refused
         naive.register_many({name: f"/ads/flat[{each}][@id = '0']" for name, each in conditions.items()})
         for minute in range(8):
-            payload = nested_conditions.document(pick)
+            payload = nested_rules.document(pick)
             broker.publish(Document(f"a{minute}", payload, timestamp=datetime(2026, 1, 1, 0, minute, 0, tzinfo=UTC)))
             visit = Document(
                 f"v{minute}", '<visit flat="0"/>', timestamp=datetime(2026, 1, 1, 0, minute, 1, tzinfo=UTC)

@@ -1,119 +1,101 @@
-"""The work that rules with alternatives, other spellings and documents with many records take."""
+"""A refusal shows what to write instead, and what it shows does what the refused feature would have done."""
 
-from random import Random
+import json
+import re
+from pathlib import Path
 
 import pytest
 
-from sardonyx import Broker
+from sardonyx import Broker, errors
+from tests.support.drivers import engine
+from tests.support.oracles import saxon
 
-COUNT = 1_000
-ORDER = "<order><status>s1</status><buyer>b1</buyer><zip>4711</zip><total>50</total></order>"
+SOURCE = Path(__file__).parents[2] / "rust" / "query" / "src" / "syntax" / "xquery" / "alternatives.rs"
+DOCUMENT = b"<r><price>2</price><price>3</price><price>1</price></r>"
+SCOPE = "let $x := /r/price[1], $items := /r/price return "
+JSON = "serialize(string($x), map {'method': 'json'})"
+
+# Refused queries, each with the meaning of the example in its refusal.
+REFUSED = (
+    f"declare function local:f($p) {{ $p * 2 }}; {SCOPE}local:f($x)",
+    "function($p) { $p * 2 }($x)",
+    "try { xs:integer($x) } catch * { 0 }",
+    "let $n as xs:integer := count($items) return $n",
+    "typeswitch ($x) case element() return 'element' default return 'other'",
+    "fn:for-each($items, function($p) { $p * 2 })",
+    "filter($items, function($p) { $p > 1 })",
+    "format-integer(xs:integer($x), '000')",
+    "node-name($x)",
+    "string(trace($x, ''))",
+    "substring-before($x || 'A', 'a', 'http://www.w3.org/2005/xpath-functions/collation/html-ascii-case-insensitive')",
+    "xs:int($x) instance of xs:int",
+    "xs:anyURI($x)",
+    "xs:token($x)",
+    "$x instance of element(price)",
+    "``[price: `{$x}`]``",
+    "sort($items)",
+    JSON,
+    "map {'1': 'one', '2': 'two'}(string($x))",
+    "array {$x, $items}(2)",
+    "let $values := for $i in $items return <v>{$i * 2}</v> return <total>{sum($values/text())}</total>",
+    "for $i in $items order by $i count $n return $n * $i",
+    "for tumbling window $w in $items start at $n when $n mod 2 = 1 return sum($w)",
+    "for $i allowing empty in $items return string($i)",
+    "element {QName('urn:example', name($x))} {}",
+    "document { $x }",
+    f"declare option local:any 'x'; {SCOPE}$x",
+)
+
+# The same where Saxon has no answer.
+EXPECTED = {
+    "format-date(xs:date('2026-03-04'), '[MNn]', 'de', (), ())": "März",
+    "format-time(xs:time('12:00:00Z'), '[H01]:[m01]', (), (), 'Africa/Maputo')": "14:00",
+    "format-number($x, '#.##0,00', 'german')": "2,00",
+    "declare variable $limit external; $limit": "5",
+    "copy $c := $x modify delete nodes ($c//*:name, $c//@*:id) return $c": "<price>2</price>",
+    "sx:without(<r>{$x}</r>, $x//*:name | $x//comment())": "<r><price>2</price></r>",
+}
+
+# What following the advice gives, where it is in words.
+IN_WORDS = {"trace": "string($x)", "document": "$x", "option": "$x"}
 
 
-def registered(queries, language="xpath"):
+def _whole(query: str) -> str:
+    return query if query.startswith("declare") else SCOPE + query
+
+
+def _advice(query: str) -> str:
+    with pytest.raises(errors.UnsupportedError) as caught:
+        Broker().register("q", _whole(query), language="xquery")
+    advice = caught.value.message.partition(".md); ")[2]
+    assert advice, caught.value.message
+    return advice
+
+
+def _example(query: str) -> str:
+    shown = re.findall(r"`([^`]+)`", _advice(query))
+    (example,) = shown or [rewritten for word, rewritten in IN_WORDS.items() if word in query]
+    return str(example)
+
+
+@pytest.mark.parametrize("query", [*REFUSED, *EXPECTED])
+def test_the_example_does_what_was_refused(query: str) -> None:
+    expected = EXPECTED.get(query) or saxon.run(_whole(query), DOCUMENT).text
     broker = Broker()
-    report = broker.register_many((str(number), query, language) for number, query in enumerate(queries))
-    assert not report.refused and not report.warnings
-    return broker
+    assert not broker.register_many([("q", _whole(_example(query)), "xquery")]).refused
+    assert broker.transform(DOCUMENT) == {"q": expected}
 
 
-def varied_rules():
-    random = Random(1)
-
-    def pair():
-        rare = random.choice(
-            [
-                f"buyer = 'b{random.randrange(COUNT)}'",
-                f"starts-with(zip, '{random.randrange(1000, 9999)}')",
-                f"total > {random.randrange(1000, 9999)}",
-            ]
-        )
-        common = random.choice([f"status = 's{random.randrange(2)}'", f"total > {random.randrange(40)}"])
-        return " and ".join(random.sample([rare, common], 2))
-
-    return [[pair() for _ in range(random.randint(2, 4))] for _ in range(COUNT)]
+def test_every_example_is_run() -> None:
+    code = "\n".join(line for line in SOURCE.read_text(encoding="utf-8").splitlines() if not line.startswith("//"))
+    assert len({_advice(query) for query in [*REFUSED, *EXPECTED] if "`" in _advice(query)}) == code.count("`") // 2
 
 
-@pytest.mark.parametrize("language", ["xpath", "xpath3"])
-@pytest.mark.parametrize(
-    "spelling",
-    [
-        lambda pairs: "/order[" + " or ".join(f"({pair})" for pair in pairs) + "]",
-        lambda pairs: " | ".join(f"/order[{pair}]" for pair in pairs),
-        lambda pairs: "/order[status != 's0' and (" + " or ".join(f"({pair})" for pair in pairs) + ")]",
-    ],
-    ids=["or", "union", "nested"],
-)
-def test_rules_of_many_shapes_are_not_verified_one_by_one(spelling, language):
-    rules = varied_rules()
-    broker = registered(map(spelling, rules), language)
-    found = broker.match(ORDER)
-    holding = ("buyer = 'b1'", "starts-with(zip, '4711')")
-    expected = [
-        str(number)
-        for number, pairs in enumerate(rules)
-        if any(rare in pair and "'s0'" not in pair for pair in pairs for rare in holding)
-    ]
-    assert sorted(found) == sorted(expected) != []
-    assert broker.stats()["verified_rows"] <= 10
+def test_the_example_for_json_escapes_what_it_must() -> None:
+    result = engine.evaluate(_whole(_example(JSON)), '<r><price>a "b" \\ &lt;c&gt; &amp;\né</price></r>').text
+    assert json.loads(result or "") == 'a "b" \\ <c> & é'
 
 
-def test_a_split_filter_keeps_its_whole_query(tmp_path):
-    queries = [f"/order[buyer = 'b{n}' and status = 's1' or starts-with(zip, '{n}') and total > 5]" for n in range(50)]
-    registered(queries).save(tmp_path / "rules.sdx")
-    broker = Broker.load(tmp_path / "rules.sdx")
-    assert (len(broker), broker.stats()["rows"], broker.stats()["signatures"]) == (50, 50, 1)
-    assert broker["47"].query == queries[47].replace("'", '"')
-    explanation = str(broker.explain("47", ORDER))
-    assert queries[47].replace("'", '"') in explanation
-    assert 'found by /order/buyer = "b47" or starts-with(/order/(string(zip)), "47")' in " ".join(explanation.split())
-    assert sorted(broker.match(ORDER)) == ["1", "4", "47"]
-
-
-def test_an_alternative_that_is_tried_one_by_one_is_reported():
-    queries = [
-        f"/order[buyer = 'b{n}' and status = 's1' or string-length(translate(zip, '{n}', '')) = 9]" for n in range(200)
-    ]
-    [warning] = Broker().register_many(dict(enumerate(queries))).warnings
-    assert "200 queries have this form" in str(warning)
-
-
-@pytest.mark.parametrize(
-    ("language", "spelling", "found_by"),
-    [
-        ("xpath", "/*[local-name() = 'order']/*['buyer' = local-name(.)] = 'b1'", '/*:order/*:buyer = "b1"'),
-        ("xpath3", "/*[local-name() eq 'order']/*[local-name() = 'buyer' and . = 'b1']", '/*:order/*:buyer = "b1"'),
-        ("xpath", "/*[namespace-uri() = '' and local-name() = 'order']/buyer = 'b1'", '/order/buyer = "b1"'),
-        ("xpath3", "/*[local-name() = 'order'][namespace-uri(.) eq '']/buyer = 'b1'", '/order/buyer = "b1"'),
-        ("xpath", "/order[substring(zip, 1, 2) = '47']", 'starts-with(/order/zip, "47")'),
-        ("xpath3", "/order/zip['47' eq substring(., 1, 2)]", 'starts-with(/order/zip, "47")'),
-    ],
-)
-def test_other_spellings_are_looked_up_like_plain_ones(language, spelling, found_by):
-    broker = registered([spelling], language)
-    assert broker.match(ORDER) == ["0"]
-    assert f"found by {found_by}" in str(broker.explain("0", ORDER))
-
-
-@pytest.mark.parametrize(
-    ("language", "condition", "children"),
-    [
-        ("xpath3", "not(rent > {n})", "<rent>ask</rent>"),
-        ("xpath3", "not(xs:decimal(rent) > {n})", "<rent>ask</rent>"),
-        (
-            "xpath",
-            "offer[qty > 5 and price < {n}]",
-            "<offer><qty>9</qty><price>5000</price></offer><offer><qty>1</qty><price>-1</price></offer>",
-        ),
-    ],
-)
-def test_columns_decide_records_with_unreadable_numbers_or_repeated_children(language, condition, children):
-    queries = [
-        f"/ads/flat[city = 'c{n % 5}' and rooms >= {n % 3} and area > {n % 7} and {condition.format(n=n)}]"
-        for n in range(COUNT)
-    ]
-    queries += [f"/ads/flat[kind = 'k{n % 5}' and rooms >= {n % 3} and area > {100 + n}]" for n in range(COUNT)]
-    broker = registered(queries, language)
-    flats = "".join(f"<flat><city>c{n % 5}</city><rooms>2</rooms><area>50</area>{children}</flat>" for n in range(50))
-    assert broker.match(f"<ads>{flats}</ads>") == []
-    assert broker.stats()["verified_rows"] == broker.stats()["columnar_rows"] == 0
+def test_filters_get_no_advice_that_only_xquery_can_follow() -> None:
+    with pytest.raises(errors.UnsupportedError, match=r"xpath3\.md\)(?!;)"):
+        Broker().register("q", "sort(//a)[1] = 'x'", language="xpath3")

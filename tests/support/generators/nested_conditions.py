@@ -1,110 +1,181 @@
-"""Rules with nested `and`, `or`, `not` and unions, and documents with few values, repeated children and bad numbers."""
+"""Transformations whose clauses, conditions and numbers nest freely, for the orders of `thresholds.py`.
 
-from tests.support.generators.pick import Pick
+A query is drawn as a form with `#` for each number, so that many subscriptions can have the same form.
+"""
 
-NAMESPACE = "urn:other"
+import re
+from collections.abc import Callable
+from random import Random
 
+from tests.support.generators.thresholds import NUMBERS
 
-def _number(pick: Pick) -> str:
-    return pick.of(("ask", "", "NaN")) if pick.chance(8) else str(pick.below(10))
+Scope = list[tuple[str, bool]]
+"""The variables in scope, innermost last, each with whether it is bound to nodes."""
 
-
-def _offer(pick: Pick) -> str:
-    prices = "".join(f"<price>{_number(pick)}</price>" for _ in range(pick.of((0, 1, 1, 1, 1, 2))))
-    return f'<offer shop="s{pick.below(3)}"><qty>{_number(pick)}</qty>{prices}</offer>'
-
-
-def _flat(pick: Pick, number: int) -> str:
-    children = [f"<city>c{pick.below(8)}</city>", f"<zip>{pick.below(4)}{pick.below(4)}é{pick.below(2)}</zip>"]
-    children += [f"<rent>{_number(pick)}</rent>" for _ in range(pick.of((0, 1, 1, 1, 1, 2)))]
-    children += [_offer(pick) for _ in range(pick.below(4))]
-    children += [
-        f"<room><size>{_number(pick)}</size><side>d{pick.below(3)}</side></room>" for _ in range(pick.below(3))
-    ]
-    children += [f'<city xmlns="{NAMESPACE}">c{pick.below(8)}</city>'] * pick.chance(30)
-    return f'<flat id="{number}" kind="k{pick.below(3)}">{"".join(children)}</flat>'
+_STEPS = [
+    *["/p"] * 3, *["/q", "/line", ""] * 2, "/t", "/line/p", "/@cat", "/sku", "/../t", "/*", "/node()", "/p/text()",
+    "//p", "/comment()", "/following-sibling::line/p",
+]  # fmt: skip
+_LITERALS = [*NUMBERS, "3e0", "2.9999999999999999", "1.0000000000000001", "20", "100", "4000000000000000000"]
 
 
-def document(pick: Pick) -> str:
-    flats = "".join(_flat(pick, number) for number in range(pick.of((1, 1, 2, 9))))
-    return f'<ads source="w{pick.below(3)}">{flats}</ads>'
+def filled(form: str, random: Random) -> str:
+    """A query of a form."""
+    return re.sub("#", lambda _: random.choice(_LITERALS), form)
 
 
-def _order(pick: Pick, path: str) -> str:
-    return f"{path} {pick.of(('<', '>', '>='))} {pick.below(10)}"
+def _combined(left, operator, right):
+    """An `except` whose right side can never be among its left side is refused."""
+    return f"({left} except ({left} intersect {right}))" if operator == "except" else f"({left} {operator} {right})"
 
 
-def _of_offer(pick: Pick) -> str:
-    return pick.of((_order(pick, "qty"), _order(pick, "price"), f"@shop = 's{pick.below(3)}'"))
+class Forms:
+    """Draws forms; `depth` says how much further the parts of each may nest."""
 
+    def __init__(self, random: Random) -> None:
+        self._random, self._variables = random, 0
 
-def _named_city(pick: Pick) -> str:
-    name = pick.of(("local-name() = 'city'", "'city' = local-name(.)", "local-name() = 'rent'"))
-    uri = f"namespace-uri() = '{pick.of(('', NAMESPACE))}'"
-    test = f". = 'c{pick.below(8)}'"
-    predicates = pick.of(
-        (
-            [name, test],
-            [f"{uri} and {name}", test],
-            [f"{test} and {name}", uri],
-            [uri, test],
-            [name, "2", test],
-            ["1", name, test],
-            [f"{name} and position() = 1", test],
-            [f"{name} or {test}"],
+    def form(self) -> str:
+        return self._query([], self._random.choice([1, 1, 2]))
+
+    def _one(self, *choices: str | Callable[[], str]) -> str:
+        chosen = self._random.choice(choices)
+        return chosen if isinstance(chosen, str) else chosen()
+
+    def _chance(self, share: float) -> bool:
+        return self._random.random() < share
+
+    def _variable(self) -> str:
+        """Mostly a new name; the others may hide a variable."""
+        self._variables += 1
+        return f"$v{self._variables}" if self._chance(0.8) else "$v"
+
+    def _operator(self) -> str:
+        return self._one("<", ">", ">", ">=", "<=", "=", "=", "!=")
+
+    def _predicate(self, scope: Scope, depth: int) -> str:
+        inner = [*scope, (".", True), (".", True)]
+        return self._one(
+            *[lambda: self._condition(inner, depth - 1)] * 6,
+            lambda: self._value(inner, depth - 1),
+            *["1", "2", "last()", "last() > 2", "position() < 3", "position() mod 2 = 0", "position() > 1 and p > #"],
         )
-    )
-    return "*" + "".join(f"[{predicate}]" for predicate in predicates)
 
+    def _nodes(self, scope: Scope, depth: int) -> str:
+        near = [name for name, is_nodes in scope if is_nodes][-2:]
+        start = self._one(*near) if near and self._chance(0.8) else self._one("/order", "//line", "order/line")
+        if depth <= 0 or self._chance(0.55):
+            return start + self._one(*_STEPS)
 
-def _of_flat(pick: Pick) -> str:
-    kinds = (
-        lambda: f"city = 'c{pick.below(8)}'",
-        lambda: f"city = 'c{pick.below(8)}'",
-        lambda: f"@kind = 'k{pick.below(3)}'",
-        lambda: f"../@source = 'w{pick.below(3)}'",
-        lambda: _order(pick, "rent"),
-        lambda: f"not({_order(pick, pick.of(('rent', 'offer/price')))})",
-        lambda: f"offer[{_order(pick, 'qty')} and {_order(pick, 'price')}]",
-        lambda: f"offer[{_order(pick, 'qty')} and not({_order(pick, 'price')})]",
-        lambda: f"room[{_order(pick, 'size')} and side != 'd{pick.below(3)}']",
-        lambda: f"offer[{_nested(pick, 2, _of_offer)}]{pick.of(('', '', '[1]', '[last()]/price'))}",
-        lambda: _order(pick, f"offer[{_of_offer(pick)} or {_of_offer(pick)}]{pick.of(('', '[2]'))}/price"),
-        lambda: _order(pick, "(rent | offer/price)"),
-        lambda: (
-            f"substring(zip, {pick.of((1, 1, 0, 2))}, {pick.of((2, 3))}) {pick.of(('=', '=', '!='))} '{_zip(pick)}'"
-        ),
-        lambda: f"count(offer) > {pick.below(3)}",
-        lambda: _named_city(pick),
-    )
-    return pick.of(kinds)()
+        def nodes() -> str:
+            return self._nodes(scope, depth - 1)
 
+        def predicate() -> str:
+            return f"[{self._predicate(scope, depth)}]"
 
-def _zip(pick: Pick) -> str:
-    return f"{pick.below(4)}{pick.below(4)}é"[: pick.of((1, 2, 2, 3))]
+        def step() -> str:
+            name = self._one("p", "line", "line", "q", "*", "self::*")
+            return f"{start}/{name}{predicate()}{self._one('', '', '/p', '/q', predicate)}"
 
+        return self._one(
+            step,
+            step,
+            lambda: f"({nodes()}){predicate()}{self._one('', '/p')}",
+            lambda: f"{self._one('head', 'tail', 'reverse', 'data', 'distinct-values')}({nodes()})",
+            lambda: f"subsequence({nodes()}, {self._one('1, 2', '2')})",
+            lambda: f"({self._flwor(scope, depth - 1, lambda inner: self._nodes(inner, 0))})",
+            lambda: _combined(nodes(), self._one("|", ",", "except"), nodes()),
+            lambda: f"({nodes()})/p",
+        )
 
-def _nested(pick: Pick, depth: int, leaf, operator: str | None = None) -> str:
-    if depth == 0 or (operator and pick.chance(35)):
-        return leaf(pick)
-    operator = {"and": "or", "or": "and"}.get(operator) or pick.of(("and", "or"))
-    operands = f" {operator} ".join(_nested(pick, depth - 1, leaf, operator) for _ in range(pick.of((2, 2, 3))))
-    return f"not({operands})" if pick.chance(8) else f"({operands})"
+    def _value(self, scope: Scope, depth: int) -> str:
+        if (values := [name for name, is_nodes in scope if not is_nodes]) and self._chance(0.5):
+            return self._one(*values)
+        if depth <= 0:
+            return "#" if self._chance(0.4) else self._nodes(scope, 0)
 
+        def value() -> str:
+            return self._value(scope, depth - 1)
 
-def condition(pick: Pick) -> str:
-    """A condition on a `flat`, which is valid in every language."""
-    return _nested(pick, pick.of((1, 2, 2, 3)), _of_flat)
+        aggregate = self._one("sum", "sum", "count", "count", "avg", "min", "max", "number")
+        function = self._one("abs", "round", "floor", "xs:double", "xs:decimal", "xs:integer", "xs:byte", "-", "number")
+        return self._one(
+            *[lambda: self._nodes(scope, depth)] * 2,
+            *[lambda: f"({value()} {self._one('+', '-', '*', '*', 'div', 'div', 'mod')} {value()})"] * 3,
+            *[lambda: f"{aggregate}({self._nodes(scope, depth - 1)})"] * 2,
+            lambda: f"{aggregate}({self._flwor(scope, depth - 1, lambda inner: self._value(inner, depth - 1))})",
+            lambda: f"{function}({value()})",
+        )
 
+    def _text(self, scope: Scope, depth: int) -> str:
+        return self._one(
+            lambda: self._nodes(scope, depth - 1),
+            lambda: f"{self._one('string', 'lower-case', 'normalize-space')}({self._nodes(scope, depth - 1)})",
+            lambda: f"concat({self._nodes(scope, 0)}, {self._nodes(scope, 0)})",
+        )
 
-def path(pick: Pick) -> str:
-    """A filter that selects flats."""
-    forms = (
-        lambda: f"/ads/flat[{condition(pick)}]",
-        lambda: f"/ads/flat[{condition(pick)}][{_of_flat(pick)}]",
-        lambda: f"/ads/flat[{condition(pick)}][2]",
-        lambda: f"/ads/flat[last()][{condition(pick)}]",
-        lambda: f"/ads[@source = 'w{pick.below(3)}']/flat[{condition(pick)}]",
-        lambda: f"//flat[{condition(pick)}] | /ads/flat[{condition(pick)}]",
-    )
-    return pick.of(forms)()
+    def _condition(self, scope: Scope, depth: int) -> str:
+        def condition() -> str:
+            return self._condition(scope, depth - 1)
+
+        def value() -> str:
+            return self._value(scope, depth - 1)
+
+        def quantified() -> str:
+            name, nodes = self._variable(), self._nodes(scope, depth - 1)
+            satisfies = self._condition([*scope, (name, True)], depth - 1)
+            return f"({self._one('some', 'every')} {name} in {nodes} satisfies {satisfies})"
+
+        search = self._one("contains", "starts-with", "ends-with", "matches", "contains-token")
+        tests = [
+            *[lambda: f"{self._value(scope, depth)} {self._operator()} #"] * 5,
+            *[lambda: f"{value()} {self._one('lt', 'eq', 'ne', 'ge', *[self._operator] * 4)} {value()}"] * 2,
+            lambda: f"{self._text(scope, depth)} {self._operator()} '{self._one('A', 'c1', '3', '', '33')}'",
+            lambda: f"{search}({self._text(scope, depth)}, '{self._one('3', 'A', '')}')",
+            lambda: f"contains(' A 3 ', {self._text(scope, depth)})",
+            lambda: self._nodes(scope, depth - 1),
+            lambda: f"{self._one('exists', 'empty')}({self._nodes(scope, depth)})",
+            lambda: f"{value()} = (1, #)",
+        ]
+        compounds = [
+            *[lambda: f"not({condition()})"] * 2,
+            *[lambda: f"({condition()} {self._one('and', 'and', 'or')} {condition()})"] * 4,
+            lambda: f"(if ({condition()}) then {condition()} else {condition()})",
+            quantified,
+        ]
+        return self._one(*tests, *(compounds if depth > 0 else []))
+
+    def _flwor(self, scope: Scope, depth: int, result: Callable[[Scope], str]) -> str:
+        clauses = []
+        for _ in range(self._random.choice([1, 1, 1, 2, 2, 3])):
+            name, is_for = self._variable(), self._chance(0.65)
+            is_nodes = self._chance(0.9 if is_for else 0.5)
+            bound = self._nodes(scope, depth) if is_nodes else self._value(scope, depth)
+            clauses.append(f"for {name} in {bound}" if is_for else f"let {name} := {bound}")
+            scope = [*(other for other in scope if other[0] != name), (name, is_nodes)]
+        if self._chance(0.85):
+            clauses.append(f"where {self._condition(scope, depth)}")
+        if depth > 0 and self._chance(0.2):
+            clauses.append(f"order by {self._value(scope, 1)}")
+        return f"{' '.join(clauses)} return {result(scope)}"
+
+    def _result(self, scope: Scope, depth: int) -> str:
+        if depth >= 0 and self._chance(0.4):
+            return self._query(scope, depth)
+        return self._one("<r/>", "1", lambda: self._nodes(scope, 1), lambda: f"<r>{{{self._value(scope, 1)}}}</r>")
+
+    def _query(self, scope: Scope, depth: int) -> str:
+        def flwor() -> str:
+            return self._flwor(scope, depth, lambda inner: self._result(inner, depth - 1))
+
+        def branch() -> str:
+            return self._one("()", lambda: self._result(scope, depth - 1), lambda: self._query(scope, 0))
+
+        return self._one(
+            *[flwor] * 6,
+            *[lambda: f"if ({self._condition(scope, depth)}) then {branch()} else {branch()}"] * 2,
+            lambda: f"({flwor()}, {self._one(flwor, branch)})",
+            lambda: f"<a>{{{flwor()}}}</a>",
+            lambda: f"{self._one('head', 'max', 'data')}({flwor()})",
+            lambda: self._nodes(scope, depth + 1),
+        )

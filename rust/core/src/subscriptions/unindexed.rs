@@ -227,7 +227,11 @@ impl View {
         let indexed_rows = suspects.into_iter().flat_map(|Suspect { place, segment, subscription }| {
             segment.indexed_rows(subscription).into_iter().map(move |(signature, row)| (place, segment, signature, row))
         });
+        let mut reported_place = None;
         for (place, segment, signature, row) in indexed_rows {
+            if reported_place == Some(place) {
+                continue;
+            }
             for form in segment.forms_of(&signature) {
                 if !census.is_reported(form)
                     && let Some(groups) = forms.unselective_groups(form)
@@ -243,6 +247,7 @@ impl View {
                     }
                 }
                 if census.is_reported(form) {
+                    reported_place = Some(place);
                     break;
                 }
             }

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 /// The origins of the entries of a segment.
 #[derive(Clone, Copy, Debug)]
-pub struct Origins<'a> {
+pub(crate) struct Origins<'a> {
     /// The number of the first entry, which is the count of the subscriptions.
     pub(crate) first_entry: u32,
     pub(crate) of_entries: &'a [u32],
@@ -20,15 +20,26 @@ pub struct Origins<'a> {
 impl Origins<'_> {
     /// The origin of an entry. A subscription is its own origin.
     #[inline]
-    pub fn of(&self, number: u32) -> u32 {
+    pub(crate) fn of(&self, number: u32) -> u32 {
         number.checked_sub(self.first_entry).map_or(number, |entry| self.of_entries[entry as usize])
     }
 }
 
 impl Segment {
     #[inline]
-    pub fn origins(&self) -> Origins<'_> {
+    pub(crate) fn origins(&self) -> Origins<'_> {
         Origins { first_entry: self.ids().len() as u32, of_entries: self.image.section(Section::EntryOrigins) }
+    }
+
+    /// The subscription, the signature and the row of the written filter, given a row and one of its subscriptions or entries.
+    pub fn written_row(&self, signature: &Signature, row: u32, number: u32) -> (u32, Signature, u32) {
+        let origin = self.origins().of(number);
+        if origin == number {
+            return (number, signature.clone(), row);
+        }
+        let view = self.view();
+        let row = view.row_of(origin);
+        (origin, view.signature_of(row), row)
     }
 
     /// The rows under which the index finds a subscription: its own row, or those of its alternatives.

@@ -286,12 +286,12 @@ impl<'a> Groups<'a> {
         &self.members[self.groups[groups.start].first_member as usize..self.groups[groups.end].first_member as usize]
     }
 
-    /// The number of rows that every document is a candidate for: those without a key, at the document node.
-    pub(crate) fn always_row_count(&self) -> usize {
+    /// The rows that every document is a candidate for: those without a key, at the document node.
+    pub(crate) fn always_rows(&self) -> impl Iterator<Item = u32> {
         let contexts = (0..self.contexts.len().saturating_sub(1)).filter(|at| self.contexts[*at].posting == NO_POSTING);
         let keys = contexts.flat_map(|context| span(self.contexts, context, |context| context.first_key));
         let without_key = keys.filter(|key| self.keys[*key].test == NO_KEY);
-        without_key.map(|key| self.rows(span(self.keys, key, |key| key.first_group)).len()).sum()
+        without_key.flat_map(|key| self.rows(span(self.keys, key, |key| key.first_group))).copied()
     }
 
     /// The distinct constants of a test. It is empty for `=` and `!=` on strings, whose codes need no dictionary.

@@ -339,10 +339,23 @@ impl Segment {
         ComputedValues::read(&self.image)
     }
 
-    /// The number of rows without an access predicate, which are candidates for every document.
+    /// The number of written rows that are candidates for every document, as a whole or by an alternative.
     pub fn always_row_count(&self) -> u32 {
-        let posted: usize = self.predicates().always_runs.iter().map(|run| run.rows().len()).sum();
-        (posted + self.groups().always_row_count()) as u32
+        let view = self.view();
+        let posted = self.predicates().always_runs.iter().flat_map(|run| run.rows());
+        let mut written_count = 0;
+        let mut split_rows: Vec<u32> = Vec::new();
+        let groups = self.groups();
+        for row in posted.chain(groups.always_rows()) {
+            if row < view.row_count() {
+                written_count += 1;
+            } else {
+                split_rows.extend(view.subscriptions_of(row).map(|entry| view.row_of(self.origins().of(entry))));
+            }
+        }
+        split_rows.sort_unstable();
+        split_rows.dedup();
+        written_count + split_rows.len() as u32
     }
 
     #[inline(always)]
@@ -466,10 +479,15 @@ impl<'a> SegmentView<'a> {
         self.written_signatures
     }
 
+    /// The number of signatures, including those of the alternatives.
+    pub(crate) fn all_signature_count(&self) -> u32 {
+        self.records.len() as u32 - 1
+    }
+
     /// The signatures that the index searches: the written ones that are not split, and those of the alternatives.
     pub fn indexed_signatures(&self) -> impl Iterator<Item = Signature> + use<'a> {
         let view = *self;
-        (0..self.records.len() as u32 - 1)
+        (0..self.all_signature_count())
             .map(move |number| view.signature(number))
             .filter(|signature| !signature.is_split)
     }

@@ -112,8 +112,10 @@ impl FilterIndex {
             let Some(key) = segment.row_wise_key(&signature) else { continue };
             let look_ups = key.without_form();
             for row in signature.rows.clone() {
-                view.constants(&signature, row, &mut constants);
-                for number in view.subscriptions_of(row).map(|number| segment.origins().of(number) as usize) {
+                for number in view.subscriptions_of(row) {
+                    let (number, written, written_row) = segment.written_row(&signature, row, number);
+                    let number = number as usize;
+                    view.constants(&written, written_row, &mut constants);
                     let plan = self.plans[number];
                     let form = of_form(plan).filter(|_| self.numbers[number] == 0);
                     for group in
@@ -128,6 +130,7 @@ impl FilterIndex {
             }
         }
         fingerprints.sort_unstable();
+        fingerprints.dedup();
         fingerprints
     }
 

@@ -91,6 +91,7 @@ impl Splitter<'_> {
             return None;
         }
         offers.sort_by(|a, b| a.1.total_cmp(&b.1));
+        let size = if offers.is_empty() { 0 } else { self.size(root) };
         offers.into_iter().find_map(|(position, share, operands)| {
             let is_useful = match is_alone {
                 // A row that is posted under each of several tests needs nothing else.
@@ -98,7 +99,7 @@ impl Splitter<'_> {
                 false => share < best_share || operands.iter().any(|operand| self.is_conjunction(*operand)),
             };
             let operand_cells: usize = operands.iter().map(|operand| self.size(*operand) + 1).sum();
-            let copied_cells = (operands.len() - 1) * (self.size(root) + 1).saturating_sub(operand_cells);
+            let copied_cells = (operands.len() - 1) * (size + 1).saturating_sub(operand_cells);
             *room = room.checked_sub(copied_cells).filter(|_| is_useful)?;
             Some((position, operands))
         })

@@ -12,8 +12,9 @@ const MIN_SIGNATURE_RUNS: usize = 8;
 /// Sorts disjoint runs, each a signature number with a range of its rows. Adjacent runs of a signature may be merged.
 #[inline]
 pub(super) fn sort_runs(view: &SegmentView<'_>, runs: &mut Vec<(u32, Range<u32>)>) {
-    let words = view.row_count().div_ceil(u64::BITS) as usize;
-    if runs.len() < MIN_BITMAP_RUNS.max(words) || runs.len() < MIN_SIGNATURE_RUNS * view.signature_count() as usize {
+    let words = view.all_row_count().div_ceil(u64::BITS) as usize;
+    if runs.len() < MIN_BITMAP_RUNS.max(words) || runs.len() < MIN_SIGNATURE_RUNS * view.all_signature_count() as usize
+    {
         runs.sort_unstable_by_key(|(_, rows)| rows.start);
     } else {
         sort_by_bitmap(view, runs);
@@ -22,7 +23,7 @@ pub(super) fn sort_runs(view: &SegmentView<'_>, runs: &mut Vec<(u32, Range<u32>)
 
 #[inline(never)]
 fn sort_by_bitmap(view: &SegmentView<'_>, runs: &mut Vec<(u32, Range<u32>)>) {
-    let mut words = vec![0_u64; view.row_count() as usize / 64 + 1];
+    let mut words = vec![0_u64; view.all_row_count() as usize / 64 + 1];
     for (_, Range { mut start, end }) in runs.drain(..) {
         while start < end {
             let count = (end - start).min(64 - start % 64);

@@ -54,8 +54,7 @@ pub(super) struct FormIndex {
 impl FormIndex {
     fn new(segment: &Segment) -> FormIndex {
         let (view, predicates, hasher) = (segment.view(), segment.predicates(), FixedState::default());
-        let signature_count = view.indexed_signatures().last().map_or(0, |last| last.number + 1);
-        let mut evaluated = vec![EvaluationNeed::Never; signature_count as usize];
+        let mut evaluated = vec![EvaluationNeed::Never; view.all_signature_count() as usize];
         for run in [predicates.runs, predicates.range_runs, predicates.always_runs].into_iter().flatten() {
             let run_need = match run.is_conjunctive() {
                 _ if run.is_decided() => continue,
@@ -236,13 +235,12 @@ impl Segment {
                 self.unselective_key(&signature, form).filter(|_| form == RARE_FORMS || view.is_row_wise(&signature));
             let (Some(key), Some((signature_form, _))) = (key, self.form_of(&signature)) else { continue };
             for row in signature.rows.clone() {
-                let variant = self.hash_of_slots(signature_form, &signature, row, 0..signature.slots);
-                for group in self.unselective_groups_of(&key, &signature, row) {
-                    members.extend(view.subscriptions_of(row).map(|number| Member {
-                        group,
-                        variant,
-                        subscription: self.origins().of(number),
-                    }));
+                for number in view.subscriptions_of(row) {
+                    // All alternatives of a filter are one variant.
+                    let (subscription, written, written_row) = self.written_row(&signature, row, number);
+                    let variant = self.hash_of_slots(signature_form, &written, written_row, 0..written.slots);
+                    let groups = self.unselective_groups_of(&key, &signature, row);
+                    members.extend(groups.map(|group| Member { group, variant, subscription }));
                 }
             }
         }

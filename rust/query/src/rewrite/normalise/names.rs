@@ -7,6 +7,11 @@ use crate::ir::symbols::NameTest;
 use sardonyx_document::chars::is_ncname;
 use smallvec::SmallVec;
 
+/// Whether a URI means only itself in a name test, also where the test is written with braces or as a binding.
+fn is_plain_uri(uri: &str) -> bool {
+    !is_several(uri) && !uri.contains(|character: char| character.is_control() || "*{}".contains(character))
+}
+
 impl Normaliser<'_> {
     /// An expression whose predicates are normal, with the tests of names moved from the predicates into the steps.
     pub(super) fn with_name_tests(&mut self, id: ExprId) -> ExprId {
@@ -41,7 +46,7 @@ impl Normaliser<'_> {
             conjuncts.retain(|conjunct| {
                 match self.compared_name(*conjunct) {
                     Some((Function::LocalName, text)) if local.is_none() && is_ncname(&text) => local = Some(text),
-                    Some((Function::NamespaceUri, text)) if uri.is_none() && !is_several(&text) => uri = Some(text),
+                    Some((Function::NamespaceUri, text)) if uri.is_none() && is_plain_uri(&text) => uri = Some(text),
                     _ => return true,
                 }
                 false
