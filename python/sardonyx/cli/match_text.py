@@ -6,12 +6,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from functools import cache, partial
 
-from rich.padding import Padding
-from rich.table import Table
-from rich.text import Text
-
 from sardonyx._core import Index
 from sardonyx.cli import common
+from sardonyx.cli.layout import Layout, Span
 from sardonyx.cli.matched import Matched
 from sardonyx.explanation import printable
 from sardonyx.joins.outline import outline_of
@@ -31,6 +28,7 @@ class _Text(ABC):
     def __init__(self, index: Index) -> None:
         self._outline = cache(partial(outline_of, index))
         self._out = common.console()
+        self._layout = Layout(self._out)
         self._found = 0
         self._letters: list[DeadLetter] = []
         self._printed_letters = 0
@@ -46,12 +44,14 @@ class _Text(ABC):
             self._letters += [*matched.letters.get(row, ()), *matched.field_letters(row)]
         self._found += matched.report.matches.num_rows
         self._show(matched)
+        self._layout.print()
 
     def add_joined(self, letters: Sequence[DeadLetter], notifications: Sequence[Notification]) -> None:
         self._letters += letters
         self._found += len(notifications)
         for each in notifications:
             self._show_joined(each)
+        self._layout.print()
 
     def _happened(self, joined: Notification) -> str:
         """Describe a join's notification: its documents, its kind and due time, and any uncertainty."""
@@ -97,47 +97,38 @@ class ResultTable(_Text):
         self._has_results = has_results
         self._fields = () if only_results else fields
         self._only_results = only_results
-        self._start()
-
-    def _start(self) -> None:
-        self._table = Table(border_style="dim", header_style="bold")
-        self._table.add_column("document", overflow="fold")
-        self._table.add_column("subscriptions", overflow="fold", style="green")
-        if self._has_results:
-            self._table.add_column("result", overflow="fold")
-        for name in self._fields:
-            self._table.add_column(Text(printable(name)), overflow="fold")
+        self._headings = ["document", "subscriptions", *["result"] * has_results, *map(printable, self._fields)]
+        self._rows: list[Sequence[Span]] = []
 
     def _show_joined(self, joined: Notification) -> None:
-        who = Text(printable(joined.subscription_id))
-        self._table.add_row(Text(self._happened(joined)), who, _shown(joined.result or ""))
-        self._print_if_long()
+        who = printable(joined.subscription_id)
+        self._rows.append(((self._happened(joined), ""), (who, "green"), _shown(joined.result or "")))
+        self._print_from(_TABLE_ROWS)
 
     def _show(self, matched: Matched) -> None:
-        found = matched.by_row(only_results=self._only_results)
+        found, no_result = matched.by_row(only_results=self._only_results), [("", "")] * self._has_results
         for row in range(len(matched.batch)) if self._fields else list(found):
-            name, values = Text(printable(_title(matched, row))), matched.values[row] if self._fields else {}
+            name, values = (printable(_title(matched, row)), ""), matched.values[row] if self._fields else {}
             filters = [who for who, text in found[row].items() if text is None]
             if filters or values:
-                ids = ", ".join(map(printable, filters[:_SHOWN_IDS]))
+                ids = printable(", ".join(filters[:_SHOWN_IDS]))
                 more = len(filters) - _SHOWN_IDS
-                shown = Text(ids + (f" and {more} more (--json lists all)" if more > 0 else ""))
-                self._table.add_row(name, shown, *[None] * self._has_results, *map(_value, values.values()))
-            for who, text in found[row].items():
+                shown = ids + (f" and {more} more (--json lists all)" if more > 0 else "")
+                self._rows.append((name, (shown, "green"), *no_result, *map(_value, values.values())))
+            for who, text in found[row].items() if self._has_results else ():
                 if text is not None:
-                    self._table.add_row(name, Text(printable(who)), _shown(text))
-            self._print_if_long()
+                    self._rows.append((name, (printable(who), "green"), _shown(text)))
+            self._print_from(_TABLE_ROWS)
 
-    def _print_if_long(self) -> None:
-        if self._table.row_count >= _TABLE_ROWS:
-            self._out.print(self._table)
-            self._start()
+    def _print_from(self, fewest_rows: int) -> None:
+        if len(self._rows) >= fewest_rows:
+            self._layout.add_table(self._headings, self._rows)
+            self._rows = []
+            self._layout.print()
 
     def flush(self) -> None:
         """Print the rows and the dead letters so far."""
-        if self._table.row_count:
-            self._out.print(self._table)
-            self._start()
+        self._print_from(1)
         super().flush()
 
 
@@ -145,9 +136,9 @@ class NodeList(_Text):
     """A list: below each document its subscriptions, and below these their hits and their nodes."""
 
     def _show_joined(self, joined: Notification) -> None:
-        self._line(0, Text(self._happened(joined), "bold"))
-        self._line(1, Text(printable(joined.subscription_id), "green"))
-        self._line(2, _shown(joined.result or ""))
+        self._layout.add_line(0, self._happened(joined), "bold")
+        self._layout.add_line(2, printable(joined.subscription_id), "green")
+        self._layout.add_line(4, *_shown(joined.result or ""))
 
     def _show(self, matched: Matched) -> None:
         found = matched.by_row()
@@ -165,28 +156,24 @@ class NodeList(_Text):
         texts: dict[str, str | None],
         hits: dict[str, tuple[Hit, ...]],
     ) -> None:
-        self._line(0, Text(printable(name), "bold"))
+        layout = self._layout
+        layout.add_line(0, printable(name), "bold")
         for field, content in values.items():
-            self._line(1, Text(f"{printable(field)}: ") + _value(content))
+            layout.add_spans(2, (f"{printable(field)}: ", ""), _value(content))
         for selection in selections:
-            self._line(1, Text(printable(selection.subscription_id), "green"))
+            layout.add_line(2, printable(selection.subscription_id), "green")
             if (text := texts.get(selection.subscription_id)) is not None:
-                self._line(2, _shown(text))
+                layout.add_line(4, *_shown(text))
             for hit in hits.get(selection.subscription_id, ()):
-                self._line(2, Text(printable(f"{hit.term}: {hit.count} in {hit.node or 'a string'}")))
+                layout.add_line(4, printable(f"{hit.term}: {hit.count} in {hit.node or 'a string'}"))
                 before, term, after = map(
                     printable, (hit.passage[: hit.start], hit.passage[hit.start : hit.end], hit.passage[hit.end :])
                 )
-                self._line(3, Text.assemble((before, "dim"), (term, "bold"), (after, "dim")))
+                layout.add_spans(6, (before, "dim"), (term, "bold"), (after, "dim"))
             for node in selection.nodes:
-                self._line(2, Text(f"line {node.line}: {printable(node.path)}"))
-                value = Text(printable(" ".join(node.value.split())), "dim", no_wrap=True, overflow="ellipsis")
-                if value:
-                    self._line(3, value)
-
-    def _line(self, level: int, text: Text) -> None:
-        text.overflow = text.overflow or "fold"
-        self._out.print(Padding.indent(text, 2 * level))
+                layout.add_line(4, f"line {node.line}: {printable(node.path)}")
+                if value := printable(" ".join(node.value.split())):
+                    layout.add_cut_line(6, value, "dim")
 
 
 def _title(matched: Matched, row: int) -> str:
@@ -195,16 +182,16 @@ def _title(matched: Matched, row: int) -> str:
     return f"{name} (uncertainty: {matched.uncertainties[name]})" if name in matched.uncertainties else name
 
 
-def _value(value: str | None) -> Text:
+def _value(value: str | None) -> Span:
     """The value of a field for a cell."""
-    return Text("null", "dim") if value is None else _shown(value)
+    return ("null", "dim") if value is None else _shown(value)
 
 
-def _shown(result: str) -> Text:
+def _shown(result: str) -> Span:
     """A result for a cell: on one line, and cut where it is long."""
     if not result:
-        return Text("(empty)", "dim")
+        return "(empty)", "dim"
     text = printable(" ".join(result[: 2 * _SHOWN_CHARACTERS].split()))
     if len(result) <= _SHOWN_CHARACTERS:
-        return Text(text)
-    return Text(f"{text[:_SHOWN_CHARACTERS]} ... ({len(result):,} characters; --json has all)")
+        return text, ""
+    return f"{text[:_SHOWN_CHARACTERS]} ... ({len(result):,} characters; --json has all)", ""

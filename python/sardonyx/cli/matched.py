@@ -62,8 +62,9 @@ class Matched:
         """The fields of each row as texts, by their names; empty for a row that could not be parsed."""
         if (fields := self.report.fields) is None:
             return [{}] * len(self.batch)
-        rows = enumerate(zip(*map(as_texts, fields.columns), strict=True))
-        return [{} if row in self.failed else dict(zip(fields.column_names, each, strict=True)) for row, each in rows]
+        rows = enumerate(zip(*(as_texts(column).to_pylist() for column in fields.columns), strict=True))
+        names = fields.column_names
+        return [{} if row in self.failed else dict(zip(names, each, strict=True)) for row, each in rows]
 
     def parsed(self) -> pa.Array:
         """The rows that could be parsed."""
