@@ -25,10 +25,12 @@ _ROW_GROUP_ROWS = 100_000
 _SAMPLED_ROWS = 4096
 _CALENDAR = {"org.apache.spark.version": "3.5.0"}
 """Without this metadata, Spark 3.5 refuses early dates, since Spark 2 wrote them in another calendar."""
-_NEEDS_QUOTES = re.compile(r'[,"\r\n]')
-_FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
-"""The start of a text that a spreadsheet may evaluate, also in full-width characters."""
-_INNER_FORMULA = re.compile(r"([;\t\r\n][ \"]*)(?=[=+\-@\uff1d\uff0b\uff0d\uff20])")
+_SIGNS = "-=+@\uff1d\uff0b\uff0d\uff20"
+"""What begins a formula, also in full-width characters. Python and Arrow read the following patterns alike."""
+_SPACE = "[\t-\r\x1c- \x85\xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000]"
+_FORMULA = re.compile(f"^(?:[\t\r\n]|{_SPACE}*[{_SIGNS}])")
+"""The start of a text that a spreadsheet may evaluate."""
+_INNER_FORMULA = re.compile(f'([;\t\r\n][ "]*)([{_SIGNS}])')
 """A formula in a text. A spreadsheet that expects semicolons or tabs ignores the quotes, and starts a cell there."""
 
 
@@ -116,10 +118,16 @@ class _JsonLines(Writer):
         self._file.write(joined_bytes(_core.concatenated([json_objects(rows), "\n"])))
 
 
-def spreadsheet_text(text: str, is_string: bool = True) -> str:
-    """A cell of CSV with an apostrophe wherever a formula could begin. Unless it `is_string`, it may have a sign."""
-    safe = _INNER_FORMULA.sub(r"\1'", text)
-    return f"'{safe}" if is_string and _FORMULA.match(text) else safe
+def spreadsheet_text(text: str) -> str:
+    """A cell of CSV with an apostrophe wherever a formula could begin."""
+    safe = _INNER_FORMULA.sub(r"\1'\2", text)
+    return f"'{safe}" if _FORMULA.match(text) else safe
+
+
+def _has_any(texts: pa.Array, characters: str) -> bool:
+    """Whether texts contain any of some characters. This quick test spares most columns the patterns."""
+    content = joined_bytes(texts).to_pybytes()
+    return any(character.encode() in content for character in characters)
 
 
 class _Csv(Writer):
@@ -131,22 +139,34 @@ class _Csv(Writer):
     def __init__(self, file: IO[bytes], schema: pa.Schema) -> None:
         super().__init__(file, schema)
         file.write(codecs.BOM_UTF8)
-        self._write_lines([map(self._cell, schema.names)])
+        self.write(pa.Table.from_arrays([pa.array([name]) for name in schema.names], schema.names))
 
     def write(self, rows: pa.Table) -> None:
-        self._write_lines(zip(*map(self._cells, rows.columns), strict=True))
+        if rows.num_rows:
+            parts = [part for column in rows.columns for part in (self._cells(column), ",")]
+            self._file.write(joined_bytes(_core.concatenated([*parts[:-1], "\r\n"])))
 
-    def _write_lines(self, lines: Iterable[Iterable[str]]) -> None:
-        self._file.writelines(f"{','.join(cells)}\r\n".encode() for cells in lines)
+    def _cells(self, values: pa.ChunkedArray) -> pa.Array:
+        texts = as_texts(values)
+        cells = self._without_formulas(texts.fill_null(""), is_string=is_text(values.type))
+        needs_quotes = pc.equal(texts, "").fill_null(False)
+        if _has_any(cells, ',"\r\n'):
+            needs_quotes = pc.or_(needs_quotes, pc.match_substring_regex(cells, '[,"\r\n]'))
+        if not needs_quotes.true_count:
+            return cells
+        return pc.if_else(needs_quotes, _core.concatenated(['"', pc.replace_substring(cells, '"', '""'), '"']), cells)
 
-    def _cells(self, values: pa.ChunkedArray) -> list[str]:
-        is_string = is_text(values.type)
-        return ["" if text is None else self._cell(text, is_string) for text in as_texts(values)]
-
-    def _cell(self, text: str, is_string: bool = True) -> str:
-        safe = spreadsheet_text(text, is_string)
-        self.escaped_texts += safe != text
-        return safe if safe and not _NEEDS_QUOTES.search(safe) else '"' + safe.replace('"', '""') + '"'
+    def _without_formulas(self, texts: pa.Array, *, is_string: bool) -> pa.Array:
+        """`spreadsheet_text` for a column. Values of other types than strings may begin with a sign."""
+        if not _has_any(texts, f"\t\r\n{_SIGNS}"):
+            return texts
+        safe = texts
+        if _has_any(texts, ";\t\r\n"):
+            safe = pc.replace_substring_regex(safe, _INNER_FORMULA.pattern, r"\1'\2")
+        if is_string and (is_formula := pc.match_substring_regex(texts, _FORMULA.pattern)).true_count:
+            safe = pc.if_else(is_formula, _core.concatenated(["'", safe]), safe)
+        self.escaped_texts += pc.not_equal(safe, texts).true_count
+        return safe
 
 
 WRITERS: dict[str, type[Writer]] = {".parquet": _Parquet, ".csv": _Csv, ".jsonl": _JsonLines}

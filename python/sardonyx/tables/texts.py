@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx import _core
 
 __all__ = ["as_texts", "is_text", "json_objects"]
 
 
-def as_texts(values: pa.ChunkedArray) -> list[str | None]:
+def as_texts(values: pa.ChunkedArray) -> pa.Array:
     """The values of a field for people and CSV: times in ISO 8601, and arrays and structs as JSON."""
     if is_text(values.type):
-        return list(values.to_pylist())
-    texts = _json_texts(values.combine_chunks()).to_pylist()
-    return [None if text == "null" else text.strip('"') for text in texts]
+        return values.cast(pa.large_string()).combine_chunks()
+    texts = _json_texts(values.combine_chunks())
+    return pc.if_else(pc.equal(texts, "null"), None, pc.ascii_trim(texts, '"'))
 
 
 def json_objects(table: pa.Table) -> pa.Array:
