@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
-from datetime import date
+from datetime import datetime
+from functools import cache
 from itertools import islice
-from typing import Any
+from typing import Any, cast
 
 import pyarrow as pa
 
@@ -51,7 +53,8 @@ _LARGE_DOCUMENT = threading.Lock()
 """Concurrent backtests hold one large document in memory between them."""
 _LARGE_BYTES = 1024 * 1024
 _BATCH_DOCUMENTS = 256
-"""Of a draft with look-ups, so many documents share a query."""
+"""So many documents share a call of the core, and the queries of look-ups."""
+_BATCH_GROWTH = 4
 SHOWN = 100
 """Matching documents in the result."""
 _TRIED_FOR_WARNING = 1000
@@ -98,70 +101,101 @@ def backtest(
     It stops at one of the `limits`, or after a match if `is_enough()`. Raises `SubscriptionError`.
     """
     tested = alone(queries, draft)
-    tried = undecided = size = 0
-    matched: list[int] = []
-    per_day: dict[date, tuple[int, int]] = {}
-    since = cut_short = reason = None
-    unreadable = UnreadableTally(tested.index)
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
-    deadline = time.thread_time() + scale * limits.backtest_seconds
+    trial = _Trial(queries, tested, time.thread_time() + scale * limits.backtest_seconds, select, is_enough)
     read = history.newest_documents if with_samples else history.newest_published
     newest = islice(read(queries.store, draft.stream, queries.scope), max(documents, 0))
-    for rows in _batches(newest, _BATCH_DOCUMENTS if tested.uses_lookups else 1):
-        size += sum(row.size for row in rows)
-        is_too_large = size > scale * limits.backtest_bytes
-        if tried and (is_too_large or time.thread_time() > deadline):
-            cut_short = "limits.backtest_bytes" if is_too_large else "limits.backtest_seconds"
-            break
-        with holding(rows[-1].size):
-            answers, error = _matches(queries, tested, rows, select, unreadable)
-        reason = reason or error
-        for row, found in zip(rows, answers, strict=True):
-            tried, undecided, since = tried + 1, undecided + (found is None), row.received_at
-            total, fitting = per_day.get(since.date(), (0, 0))
-            per_day[since.date()] = (total + 1, fitting + bool(found))
-            if found:
-                matched.append(row.number)
-        if any(answers) and is_enough():
-            break
-    shown = queries.documents(numbers=matched[:SHOWN], limit=SHOWN)
-    faults = (undecided, reason, unreadable.found, unreadable.cut_short)
-    return Backtest(tried, len(matched), tuple(shown), per_day, since, cut_short, *faults)
+    for rows, size in trial.batches(newest, scale * limits.backtest_bytes):
+        with holding(size):
+            if not trial.add(rows):
+                break
+    return trial.result()
 
 
-def _batches(rows: Iterable[Any], most: int) -> Iterator[list[Any]]:
-    """They start small and double, so that the limits are checked early; a large document ends its batch."""
-    batch, size, length = [], 0, 1
-    for row in rows:
-        batch.append(row)
-        size += row.size
-        if len(batch) == length or size > _LARGE_BYTES:
-            yield batch
-            batch, size, length = [], 0, min(2 * length, most)
-    if batch:
-        yield batch
+class _Trial:
+    """What a draft has made of the documents so far. The first document is tried whatever the limits are."""
 
+    def __init__(
+        self, queries: Queries, draft: Alone, deadline: float, select: Select, is_enough: Callable[[], bool]
+    ) -> None:
+        """The `deadline` is a `time.thread_time`."""
+        self._queries, self._draft, self._deadline = queries, draft, deadline
+        self._select, self._is_enough = select, is_enough
+        self._unreadable = UnreadableTally(draft.index)
+        self._tried: list[datetime] = []
+        """The arrival of each document."""
+        self._matched: dict[int, datetime] = {}
+        """The arrivals of the matching documents, by their numbers."""
+        self._undecided = 0
+        self._reason: str | None = None
+        self._cut_short: str | None = None
 
-def _matches(
-    queries: Queries, draft: Alone, rows: Sequence[Any], select: Select, unreadable: UnreadableTally
-) -> tuple[list[bool | None], str | None]:
-    """Whether each stored document would have notified, or None if the draft fails on it; and the first such error."""
-    documents = [
-        Document(
-            str(row.number),
-            row.payload or history.payload_of(queries.store, row.number),
-            queries.scope.shown(row.stream) or None,
-            arrival=row.received_at,
-        )
-        for row in rows
-    ]
-    found = draft.match(documents)
-    unreadable.add(documents)
-    failed = {letter.document_id for letter in found.letters}
-    answers = [
-        None if each.document_id in failed else bool(select(each, found.ids[each.document_id])) for each in documents
-    ]
-    return answers, next((letter.message for letter in found.letters), None)
+    def batches(self, rows: Iterable[Any], most_bytes: float) -> Iterator[tuple[list[Any], int]]:
+        """Rows with the size of the last. Batches grow, since the first may be enough; a large document ends one."""
+        batch: list[Any] = []
+        total = before = size = 0
+        length = 1
+        for row in rows:
+            if total and total + row.size > most_bytes:
+                if batch:
+                    yield batch, size
+                self._cut_short = "limits.backtest_bytes"
+                return
+            batch.append(row)
+            total += (size := row.size)
+            if len(batch) == length or total - before > _LARGE_BYTES:
+                yield batch, size
+                batch = []
+                before = total
+                length = min(_BATCH_GROWTH * length, _BATCH_DOCUMENTS)
+        if batch:
+            yield batch, size
+
+    def add(self, rows: Sequence[Any]) -> bool:
+        """Try stored documents. Returns whether to go on."""
+        if self._is_late():
+            return False
+        store, shown = self._queries.store, cache(self._queries.scope.shown)
+        documents = [
+            Document(
+                str(row.number),
+                row.payload or history.payload_of(store, row.number),
+                shown(row.stream) or None,
+                arrival=row.received_at,
+            )
+            for row in rows
+        ]
+        if (found := self._draft.match_within_one_budget(documents, self._unreadable)) is None:
+            return all(self.add([row]) for row in rows)
+        failures, ids = {letter.document_id: letter.message for letter in reversed(found.letters)}, found.ids
+        for document in documents:
+            name, arrival = document.document_id, cast("datetime", document.arrival)
+            self._tried.append(arrival)
+            if name in failures:
+                self._undecided += 1
+                self._reason = self._reason or failures[name]
+            elif self._select(document, ids[name]):
+                self._matched[int(name)] = arrival
+                if self._is_enough():
+                    return False
+            if self._select is not _all and document is not documents[-1] and self._is_late():
+                return False
+        return True
+
+    def _is_late(self) -> bool:
+        if self._tried and time.thread_time() > self._deadline:
+            self._cut_short = "limits.backtest_seconds"
+        return self._cut_short is not None
+
+    def result(self) -> Backtest:
+        """The counts, with the first matching documents."""
+        totals, fitting = (Counter(map(datetime.date, each)) for each in (self._tried, self._matched.values()))
+        per_day = {day: (total, fitting[day]) for day, total in totals.items()}
+        numbers = list(islice(self._matched, SHOWN))
+        shown = tuple(self._queries.documents(numbers=numbers, limit=SHOWN)) if numbers else ()
+        since = self._tried[-1] if self._tried else None
+        faults = (self._undecided, self._reason, self._unreadable.found, self._unreadable.cut_short)
+        return Backtest(len(self._tried), len(self._matched), shown, per_day, since, self._cut_short, *faults)
 
 
 def over_budget(queries: Queries, draft: Subscription) -> int:

@@ -19,6 +19,7 @@ from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
 
 _PAGE_ROWS = 50
+_LATER_PAGE_ROWS = 200
 _INLINE_BYTES = 64 * 1024
 _FIRST_US = -62_000_000_000_000_000
 """A time in the year 5, which every time zone can show."""
@@ -61,14 +62,18 @@ def _newest_samples(store: Store, stream: str | None, scope: Scope, is_wanted: s
 
 def newest_published(store: Store, stream: str | None, scope: Scope, *conditions: Any) -> Iterator[Any]:
     """As `newest_documents`, without samples."""
-    page = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, *conditions)
+    with store.reading() as connection:
+        rows = connection.execute(scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, *conditions)).all()
+    yield from rows
+    if len(rows) < _PAGE_ROWS:
+        return
+    page = scope.newest_documents(_PUBLISHED, stream, _LATER_PAGE_ROWS, _document.number < sa.bindparam("before"))
     while True:
         with store.reading() as connection:
-            rows = connection.execute(page).all()
+            rows = connection.execute(page, {"before": rows[-1].number}).all()
         yield from rows
-        if len(rows) < _PAGE_ROWS:
+        if len(rows) < _LATER_PAGE_ROWS:
             return
-        page = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, _document.number < rows[-1].number)
 
 
 def published_until(store: Store, stream: str | None, scope: Scope, arrival: datetime | None) -> Iterator[Any]:

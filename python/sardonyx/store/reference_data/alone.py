@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Any
 
 from sardonyx import _core
 from sardonyx.broker import QuietBroker
@@ -20,6 +21,7 @@ from sardonyx.store.reference_data.queries import Values
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.hints import add_hints
 from sardonyx.subscriptions.lookups import translate
+from sardonyx.subscriptions.unreadable import UnreadableTally
 
 __all__ = ["Alone"]
 
@@ -48,11 +50,6 @@ class Alone:
             self._matcher.change((), [row], lambda _id: tenant)
 
     @property
-    def uses_lookups(self) -> bool:
-        """Whether matching queries a database, so that documents should come in batches."""
-        return self._matcher is not None
-
-    @property
     def index(self) -> _core.Index:
         """For the warnings about the subscription, not for matching."""
         return self._broker.index
@@ -72,6 +69,30 @@ class Alone:
             found.ids[document.document_id] = [who for who, _ in pairs]
             found.results[document.document_id] = {who: result for who, result in pairs if result is not None}
         return found
+
+    def match_within_one_budget(self, documents: Sequence[Document], unreadable: UnreadableTally) -> Matches | None:
+        """As `match`, without results. The same parse looks for `unreadable` values.
+
+        The documents share the budget of one, so that no call takes long. If that is too little for any of several,
+        it returns None and counts nothing. With look-ups, each has its own budget.
+        """
+        if self._matcher is not None:
+            unreadable.add(documents)
+            return self._matcher(documents)
+        names, held = [each.document_id for each in documents], list[tuple[int, Any]]()
+        search = unreadable.search(names.__getitem__)
+        holding = search and search._replace(add=lambda start, findings: held.append((start, findings)))
+        view = self._broker.index.view()
+        report = self._broker._batches.match(documents, None, None, 1, view, len(documents), search=holding)
+        letters = report.dead_letters(names)
+        is_cut_short = any(is_cut for _, findings in held for *_, is_cut in findings)
+        is_undecided = any(each.subscription_id is not None and each.kind != "dynamic_error" for each in letters)
+        if len(documents) > 1 and (is_cut_short or is_undecided):
+            return None
+        for start, findings in held:
+            assert search is not None
+            search.add(start, findings)
+        return Matches(dict(zip(names, report.ids(), strict=True)), letters=letters)
 
     def explain(self, document: Document, *others: Document) -> Explanation:
         """As `Broker.explain`, with the current values of its look-ups. Where one fails, `error` says so."""

@@ -36,9 +36,9 @@ pub(crate) struct ConversionChecker {
 }
 
 impl ConversionChecker {
-    /// The findings of a document, if it has any.
-    pub(super) fn find(&self, worker: &mut Worker, document: &Document, stream: Option<&str>) -> Option<Box<Findings>> {
-        let findings = self.checker.find(worker, document, stream, self.cost_limit);
+    /// The findings of a document, if it has any. The search may cost one part in `sharing` of the limit.
+    pub(super) fn find(&self, worker: &mut Worker, document: &Document, stream: Option<&str>, sharing: u64) -> Option<Box<Findings>> {
+        let findings = self.checker.find(worker, document, stream, self.cost_limit / sharing.max(1));
         (findings != Findings::default()).then(|| Box::new(findings))
     }
 }
@@ -75,7 +75,7 @@ impl ConversionChecker {
                     &self.limits,
                     threads,
                     Worker::default,
-                    |worker, document, stream| self.find(worker, document, stream),
+                    |worker, document, stream| self.find(worker, document, stream, 1),
                     drop,
                 );
                 let numbers = (0..rows.len()).filter(|number| matches!(rows[*number], Row::Present(_)));

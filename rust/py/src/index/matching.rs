@@ -337,7 +337,7 @@ impl Index {
                 let extract = joins
                     .zip(joiner.as_mut())
                     .map(|(session, own)| session.extract(&view.joins, own, document, stream));
-                let findings = checker.and_then(|checker| checker.find(checking, document, stream));
+                let findings = checker.and_then(|checker| checker.find(checking, document, stream, sharing));
                 (matches, transformed, wanted, place, extract, findings, hits)
             },
             |(worker, transformers, router, reader, joiner, ..)| {
