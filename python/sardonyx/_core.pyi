@@ -36,6 +36,7 @@ __all__ = [
     "Tree",
     "View",
     "__version__",
+    "begin_join_log",
     "check",
     "clause_outline",
     "concatenated",
@@ -62,6 +63,7 @@ __all__ = [
     "parse_written_time",
     "query_summary",
     "release_memory",
+    "replay_join_log",
     "restore_lookups",
     "search_by_field",
     "search_change",
@@ -72,6 +74,7 @@ __all__ = [
     "selected_parts",
     "start_tags",
     "tag_attributes",
+    "take_join_log",
     "translate_lookups",
     "tree_bytes",
     "upgrade_placements",
@@ -791,6 +794,15 @@ class JoinBucket:
         `allowed_watermarks` has the stream sets that this bucket's deadlines allow to move further, how far, and
         whether that holds even if a mark is void.
         """
+
+def begin_join_log(state: JoinState, index: Index, most_bytes: int) -> bytes:
+    """As `JoinState.save`. Later changes are logged, as long as at most `most_bytes` wait for `take_join_log`."""
+
+def take_join_log(state: JoinState, index: Index) -> bytes | None:
+    """The next bytes of the log. None if it has ended: by its size, a limit, an edit of joins, a pause or a restore."""
+
+def replay_join_log(saved: bytes, log: bytes) -> bytes:
+    """What `JoinState.save` would have given at the end of a log. Raises `IndexFormatError`."""
 
 def join_in_step(
     states: Sequence[tuple[JoinState, Index]],

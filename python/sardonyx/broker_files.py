@@ -16,7 +16,7 @@ from sardonyx.joins.declared_times import DeclaredTime
 from sardonyx.settings import BrokerSettings, JoinSettings
 from sardonyx.system import durable
 
-__all__ = ["configured_as_saved", "state_file", "time_settings", "write_index", "write_state"]
+__all__ = ["configured_as_saved", "state_file", "time_settings", "write_index"]
 
 _TIME_FIELDS = {"lateness", "grace", "ahead", "ahead_by_stream", "timestamps", "namespaces", "time_zone"}
 
@@ -24,13 +24,6 @@ _TIME_FIELDS = {"lateness", "grace", "ahead", "ahead_by_stream", "timestamps", "
 def state_file(index_file: Path) -> Path:
     """The file of the join state that belongs to a saved index."""
     return index_file.with_name(f"{index_file.name}.join-state")
-
-
-def write_state(path: Path, state: bytes) -> None:
-    """Write or replace a file that only its owner may read."""
-    durable.delete_leftovers(path.parent, lambda name: name == path.name)
-    with durable.replacing(path, mode=0o600) as file:
-        file.write_bytes(state)
 
 
 def write_index(path: Path, index: _core.Index, time_settings: str = "") -> str:

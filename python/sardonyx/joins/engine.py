@@ -26,7 +26,16 @@ from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpa
 from sardonyx.joins.reception import Arrived
 from sardonyx.model import to_microseconds
 
-__all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "core_state", "join_in_step", "warn_of_separate_patterns"]
+__all__ = [
+    "JoinEngine",
+    "Matching",
+    "Pause",
+    "StreamSet",
+    "core_state",
+    "join_in_step",
+    "replayed",
+    "warn_of_separate_patterns",
+]
 
 _FOR_OWNERS = (
     "belated_reply",
@@ -54,6 +63,12 @@ def warn_of_separate_patterns(before: int, index: _core.Index) -> None:
 def core_state(saved: bytes) -> bytes:
     """What the core has saved for the main engine, within the result of `JoinEngine.save`."""
     return main_part(split_time_zones(saved)[0])
+
+
+def replayed(saved: bytes, log: bytes) -> bytes:
+    """What `JoinEngine.save` would have given after the changes that followed it. Raises `IndexFormatError`."""
+    state, zones = split_time_zones(saved)
+    return with_time_zones(_core.replay_join_log(state, log), zones)
 
 
 class Matching(NamedTuple):
@@ -384,9 +399,17 @@ class JoinEngine:
                 stats[name] += other[name]
         return stats
 
-    def save(self) -> bytes:
-        """The state as bytes, for an engine of the same index or of a later generation."""
-        return with_time_zones(pack(self._state.save(self.index), self.follow_index()), time_zones(self.settings))
+    def save(self, log_bytes: int = 0) -> bytes:
+        """The state as bytes, for an engine of the same index or of a later generation.
+
+        With `log_bytes`, a log of the later changes begins, of which so many bytes may wait for `take_changes`.
+        """
+        saved = _core.begin_join_log(self._state, self.index, log_bytes) if log_bytes else self._state.save(self.index)
+        return with_time_zones(pack(saved, self.follow_index()), time_zones(self.settings))
+
+    def take_changes(self) -> bytes | None:
+        """The next bytes of the log, for `replayed`. None if the log has ended, so that only `save` has the state."""
+        return None if self.rebuilt else _core.take_join_log(self._state, self.index)
 
     def restore(self, saved: bytes, *, checks_time_zones: bool = True) -> tuple[list[str], list[str]]:
         """Continue with what `save` gave. Raises `IndexFormatError`, and then nothing has changed.

@@ -1,5 +1,6 @@
 //! The joins of an index, beside its filters and transformations, and the state that they need.
 
+pub(crate) mod change_log;
 mod declared_times;
 pub(crate) mod in_step;
 mod output;

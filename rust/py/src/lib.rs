@@ -92,6 +92,9 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(transformations::evaluate_xpath3, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xquery, module)?)?;
     module.add_function(wrap_pyfunction!(joins::in_step::join_in_step, module)?)?;
+    module.add_function(wrap_pyfunction!(joins::change_log::begin_join_log, module)?)?;
+    module.add_function(wrap_pyfunction!(joins::change_log::take_join_log, module)?)?;
+    module.add_function(wrap_pyfunction!(joins::change_log::replay_join_log, module)?)?;
     module.add_function(wrap_pyfunction!(upgrade::upgrade_placements, module)?)?;
     module.add_function(wrap_pyfunction!(upgrade::upgrade_witnesses, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::document_notification_ids, module)?)?;

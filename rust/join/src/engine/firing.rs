@@ -70,11 +70,13 @@ pub(crate) struct DueTimer {
 /// Fires the due timers, including those that their results set, without moving a watermark. Each timer has the budget
 /// of a document. At one due time, the publishers of a stream fire before its readers.
 pub(crate) fn fire_timers(population: &Population, engine: &mut Engine, run: TimerRun<'_>) -> Outcome {
+    let logged = engine.log_advance(population, &run);
     if let FiringScope::Advance { time, is_by_clock: false, .. } = run.scope {
         engine.advanced_until = engine.advanced_until.max(time);
     }
     let mut outcome = Outcome::default();
     fire_timers_into(population, engine, &run, &mut outcome);
+    engine.close_entry(logged, &outcome);
     outcome
 }
 

@@ -51,12 +51,23 @@ pub(crate) struct Engine {
     charge_buffers: ChargeBuffers,
     /// The latest time that a caller has stated in an advance.
     advanced_until: i64,
+    /// The changes since the state was saved, if a runner has asked for them.
+    log: Option<Box<saved::log::ChangeLog>>,
 }
 
 impl Engine {
     pub(crate) fn new(settings: Settings) -> Engine {
         let (pairs, absences, totals, quiet, charge_buffers) = Default::default();
-        Engine { state: State::new(settings), pairs, absences, totals, quiet, charge_buffers, advanced_until: i64::MIN }
+        Engine {
+            state: State::new(settings),
+            pairs,
+            absences,
+            totals,
+            quiet,
+            charge_buffers,
+            advanced_until: i64::MIN,
+            log: None,
+        }
     }
 
     #[inline]

@@ -59,6 +59,7 @@ pub(crate) fn publish(
     output: OutputOptions,
     outcome: &mut Outcome,
 ) {
+    let logged = engine.log_batch(population, batch, output, outcome);
     engine.sync_with(population);
     let stream_set_count = engine.state.watermarks.sets().len();
     engine.state.watermarks.beginnings.prune(population, stream_set_count);
@@ -160,6 +161,7 @@ pub(crate) fn publish(
         engine.state.watermarks.choose_targets();
         move_time(population, engine, (number, now), output, outcome);
     }
+    engine.close_entry(logged, outcome);
 }
 
 /// Fires the timers before the targets of the watermarks, and then moves the watermarks. The pair describes the

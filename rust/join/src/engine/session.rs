@@ -331,6 +331,7 @@ impl Session {
     /// Lets the current stream sets read local times as UTC, as if they had been restored without their forms.
     pub fn keep_utc(&self, joins: &Joins) {
         let mut engine = self.lock();
+        engine.end_log();
         for (set, _) in joins.snapshot().stream_sets().sorted() {
             engine.state.watermarks.forms.keep_utc(set);
         }
@@ -340,12 +341,15 @@ impl Session {
     pub fn keep_utc_like(&self, other: &Session) {
         let sets = other.lock().state.watermarks.forms.sets_keeping_utc();
         let mut engine = self.lock();
+        engine.end_log();
         sets.into_iter().for_each(|set| engine.state.watermarks.forms.keep_utc(set));
     }
 
     /// For a restored state that does not tell the kinds of its documents: all but the `dated` streams were undated.
     pub fn assume_undated_except(&self, dated: &[String]) {
-        self.lock().state.watermarks.assume_undated_except(dated);
+        let mut engine = self.lock();
+        engine.end_log();
+        engine.state.watermarks.assume_undated_except(dated);
     }
 
     /// The named streams that have had a document.
@@ -417,6 +421,7 @@ impl Session {
     pub fn report_progress(&self, joins: &Joins, progress: Vec<Progress>) -> bool {
         let mut engine = self.lock();
         engine.sync_with(&joins.snapshot());
+        engine.log_progress(&progress);
         engine.state.watermarks.report_progress(progress)
     }
 
@@ -476,7 +481,9 @@ impl Session {
 
     /// Starts and ends pauses, and moves frontiers. Returns whether an answer may depend on the change.
     pub fn apply_outages(&self, joins: &Joins, outages: &Outages) -> bool {
-        self.lock().apply_outages(&joins.snapshot(), outages)
+        let mut engine = self.lock();
+        engine.end_log();
+        engine.apply_outages(&joins.snapshot(), outages)
     }
 
     pub fn with_pauses<T>(&self, read: impl FnOnce(&Pauses) -> T) -> T {
@@ -503,6 +510,19 @@ impl Session {
         let (mut engine, population) = (self.lock(), joins.snapshot());
         engine.sync_with(&population);
         save(&engine, &population)
+    }
+
+    /// Like [`Self::save`], and begins a log of the later changes. It ends if more than `most_bytes` wait to be taken.
+    pub fn save_and_log(&self, joins: &Joins, most_bytes: usize) -> Vec<u8> {
+        let (mut engine, population) = (self.lock(), joins.snapshot());
+        engine.sync_with(&population);
+        engine.begin_log(&population, most_bytes);
+        save(&engine, &population)
+    }
+
+    /// Returns the next bytes of the log, or `None` if it has ended, so that the state must be saved again.
+    pub fn take_log(&self, joins: &Joins) -> Option<Vec<u8>> {
+        self.lock().take_log(&joins.snapshot())
     }
 
     /// Replaces the state with an empty one that `fill` has filled. It may also edit the population. If it fails,

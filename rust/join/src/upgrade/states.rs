@@ -11,7 +11,7 @@
 //! | 7 | 0.6.0 | no optional tests, and three measures or none for each value of a total (`series.rs`) |
 //! | 8 | 0.7.0 | a plain window excludes its start (`windows.rs`) |
 
-use super::layouts::read_split_layout;
+use super::layouts::{index_placements, read_split_layout};
 use super::thresholds::{SharedThresholds, TupleMerger, Upgrade};
 use super::times::{complete_watermarks, convert_state_watermarks, is_former};
 use super::{root_paths, steps, totals, windows};
@@ -20,7 +20,8 @@ use crate::engine::saved::restore::{
     ContinuedSubscriptions, DroppedSubscriptions, Restoration, SavedHead, SavedSubscription, SavedTables,
     read_document_identity,
 };
-use crate::engine::saved::state::{CHECKSUM_BYTES, MAGIC, SEED, TOTALS};
+use crate::engine::saved::state::{CHECKSUM_BYTES, MAGIC, SEED, TOTALS, save};
+use crate::engine::saved::{log, replay};
 use crate::engine::session::Session;
 use crate::operators::totals::losses::LossAliases;
 use crate::plan::identity::placements::Placement;
@@ -59,6 +60,9 @@ const FORMATS: [(&[u8; 8], Option<u64>, Format); 9] = [
     (MAGIC, Some(SEED), Format::InclusiveWindows),
 ];
 
+const NEWER_RELEASE: Malformed =
+    Malformed("this state of joins was saved by a newer release of Sardonyx: upgrade Sardonyx to restore it");
+
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The bytes are not a saved state, come from a newer release, or fail their checksum.
@@ -78,6 +82,20 @@ pub fn restore(session: &Session, joins: &Joins, saved: &[u8]) -> Result<Dropped
     Ok(session.replace_state(joins, |engine, population| read_state(engine, population, format, &mut reader))?)
 }
 
+/// Returns the saved state at the end of a log, which [`Session::save_and_log`] has begun with `saved`. The log is
+/// replayed with its own joins and settings, whichever the caller has.
+///
+/// # Errors
+/// If the bytes are malformed.
+pub fn replayed(saved: &[u8], log: &[u8]) -> Result<Vec<u8>, RestoreError> {
+    let (format, mut state) = verify_header(saved).map_err(RestoreError::Header)?;
+    let log = &mut Reader::new(log.strip_prefix(log::MAGIC).ok_or(RestoreError::Header(NEWER_RELEASE))?);
+    let (mut engine, mut population) = replay::read_head(log, index_placements)?;
+    read_state(&mut engine, &mut population, format, &mut state)?;
+    replay::replay(&mut engine, &population, log)?;
+    Ok(save(&engine, &population))
+}
+
 /// Returns the placements that restoring a state would impose on the subscriptions of a population.
 pub(super) fn saved_placements(
     population: &Population,
@@ -93,11 +111,11 @@ pub(super) fn saved_placements(
 fn verify_header(bytes: &[u8]) -> Read<(Format, Reader<'_>)> {
     let found = FORMATS.into_iter().find_map(|(magic, seed, format)| Some((bytes.strip_prefix(magic)?, seed, format)));
     let Some((rest, seed, format)) = found else {
-        return Err(Malformed(if bytes.starts_with(&MAGIC[..7]) && bytes > MAGIC.as_slice() {
-            "this state of joins was saved by a newer release of Sardonyx: upgrade Sardonyx to restore it"
+        return Err(if bytes.starts_with(&MAGIC[..7]) && bytes > MAGIC.as_slice() {
+            NEWER_RELEASE
         } else {
-            "this is no saved state of joins (its first bytes are not \"SDXJOIN\" and a version)"
-        }));
+            Malformed("this is no saved state of joins (its first bytes are not \"SDXJOIN\" and a version)")
+        });
     };
     let Some(seed) = seed else { return Ok((format, Reader::new(rest))) };
     match rest.split_at_checked(CHECKSUM_BYTES) {

@@ -37,7 +37,13 @@ pub(crate) struct ConversionChecker {
 
 impl ConversionChecker {
     /// The findings of a document, if it has any. The search may cost one part in `sharing` of the limit.
-    pub(super) fn find(&self, worker: &mut Worker, document: &Document, stream: Option<&str>, sharing: u64) -> Option<Box<Findings>> {
+    pub(super) fn find(
+        &self,
+        worker: &mut Worker,
+        document: &Document,
+        stream: Option<&str>,
+        sharing: u64,
+    ) -> Option<Box<Findings>> {
         let findings = self.checker.find(worker, document, stream, self.cost_limit / sharing.max(1));
         (findings != Findings::default()).then(|| Box::new(findings))
     }

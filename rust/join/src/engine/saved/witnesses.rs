@@ -20,6 +20,7 @@ const TRAILER_BYTES: usize = 9;
 const HAS_DOUBTS: u32 = u32::MAX;
 /// Stands in place of the text of a value, and announces a set. UTF-8 does not have this byte.
 const SET_FOLLOWS: &[u8] = &[0xff];
+const OTHER_GENERATION: Malformed = Malformed("witnesses are of another generation of the index");
 
 /// Encodes the witnesses, the digest and the form of the time of a document, followed by the root paths that the
 /// witnesses do not imply.
@@ -113,7 +114,17 @@ pub(crate) fn decode_witnesses<'b>(population: &Population, bytes: &'b [u8]) -> 
 }
 
 fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<Witnesses<'b>> {
-    let parts = population.parts();
+    let (parts, witnesses) = (population.parts(), read_unchecked_witnesses(reader)?);
+    let is_known = |Witness { source, bindings, values, .. }: &Witness<'_>| {
+        parts.sources.get(*source).is_some()
+            && bindings.iter().all(|binding| parts.pattern_nodes.get(binding.pattern_node).is_some())
+            && values.iter().all(|value| parts.operands.get(value.operand).is_some())
+    };
+    if witnesses.tuples.iter().all(is_known) { Ok(witnesses) } else { Err(OTHER_GENERATION) }
+}
+
+/// Decodes [`write_witnesses`], whose ids may be those of any population.
+pub(super) fn read_unchecked_witnesses<'b>(reader: &mut Reader<'b>) -> Read<Witnesses<'b>> {
     let mut unsearched = reader.list(Reader::read_u32)?;
     let tuples = reader.list(|reader| {
         let source = reader.read_u32()?;
@@ -129,16 +140,11 @@ fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<
             Ok(WitnessValue { operand, binding, value })
         })?;
         let text = reader.option(read_text)?;
-        let is_known = parts.sources.get(source).is_some()
-            && !bindings.is_empty()
-            && bindings.iter().all(|binding| {
-                parts.pattern_nodes.get(binding.pattern_node).is_some() && (binding.parent as usize) < bindings.len()
-            })
-            && values
-                .iter()
-                .all(|value| parts.operands.get(value.operand).is_some() && (value.binding as usize) < bindings.len());
-        if !is_known {
-            return Err(Malformed("witnesses are of another generation of the index"));
+        let is_sound = !bindings.is_empty()
+            && bindings.iter().all(|binding| (binding.parent as usize) < bindings.len())
+            && values.iter().all(|value| (value.binding as usize) < bindings.len());
+        if !is_sound {
+            return Err(OTHER_GENERATION);
         }
         Ok(Witness { source, bindings: bindings.into(), values, text })
     })?;

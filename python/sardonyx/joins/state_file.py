@@ -1,0 +1,173 @@
+"""The file of a broker's join state: a whole state, and the changes that each later save has appended.
+
+    head      `SDXJOINL`, the mark, and the length of the state
+    state     what `JoinEngine.save` gives
+    frames    each with the mark, a length, a checksum, and the next bytes of the core's log of changes
+
+The mark is a hash of the state's own checksum. A bad frame after which it occurs again is damage. Any other bad frame
+is the remains of a save that did not finish.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import struct
+import threading
+from contextlib import suppress
+from hashlib import blake2b
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+from sardonyx.errors import IndexFormatError
+from sardonyx.joins.engine import JoinEngine, replayed
+from sardonyx.system import durable
+
+__all__ = ["StateWriter", "last_saved_state"]
+
+_MAGIC = b"SDXJOINL"
+_HEAD = struct.Struct("<8s16sQ")
+_FRAME = struct.Struct("<16sQ16s")
+_DAMAGED = "the saved state of joins is damaged or cut off: its checksum does not match its content"
+_MARKED_BYTES = 65_536
+"""So much of a state includes its checksum, which may follow the time zones."""
+_WAITING_BYTES = 32 * 2**20
+"""The most memory for the changes between two saves. After more, the state is written whole."""
+_SMALL_BYTES = 256 * 2**10
+"""Frames may take as many bytes as the state, or this many."""
+_REPLAY_WORK, _REPLAY_WORK_PER_BYTE = 10**8, 10
+"""The `join_work` that a restore may have to repeat: about a second, and more for a large state."""
+
+
+class _Written(NamedTuple):
+    """A file as the last save has left it."""
+
+    path: Path
+    status: tuple[int, ...]
+    mark: bytes
+    last_frame: bytes
+    """The head of the last frame, or of the file if it has none."""
+    last_frame_at: int
+    size: int
+    most_bytes: int
+    most_work: int
+
+
+class StateWriter:
+    """Saves the state of one engine. It appends to the file that it wrote last, if that is unchanged. Thread-safe."""
+
+    def __init__(self, engine: JoinEngine) -> None:
+        self._engine = engine
+        self._lock = threading.Lock()
+        self._written: _Written | None = None
+
+    def save(self, path: Path) -> None:
+        """Bring a file up to date, which only its owner may read. Raises `OSError`."""
+        with self._lock:
+            written = self._written
+            self._written = None  # whatever fails below, the file lacks changes that the engine has handed over
+            if written is not None and written.path == path:
+                with suppress(OSError):  # the file is gone, or its storage cannot append
+                    self._written = self._appended(written)
+            if self._written is None:
+                self._written = self._replaced(path)
+
+    def _appended(self, written: _Written) -> _Written | None:
+        """Returns None if the file must be replaced."""
+        changes = self._engine.take_changes()
+        if changes is None or self._work() > written.most_work or written.size + len(changes) > written.most_bytes:
+            return None
+        with written.path.open("r+b", buffering=0) as file:
+            if not _is_unchanged(file, written):
+                return None
+            if not changes:
+                return written
+            head = _FRAME.pack(written.mark, len(changes), _checksum(written.last_frame, changes))
+            _append(file, written.size, head + changes)
+        size = written.size + len(head) + len(changes)
+        return written._replace(status=_status(written.path), last_frame=head, last_frame_at=written.size, size=size)
+
+    def _replaced(self, path: Path) -> _Written | None:
+        work = self._work()
+        state = self._engine.save(log_bytes=min(_WAITING_BYTES, self._engine.settings["state_bytes"]))
+        head = _HEAD.pack(_MAGIC, mark := _mark(state), len(state))
+        durable.delete_leftovers(path.parent, lambda name: name == path.name)
+        with durable.replacing(path, mode=0o600) as temporary, temporary.open("wb") as file:
+            file.writelines((head, state))
+        size = len(head) + len(state)
+        most_work = work + _REPLAY_WORK + _REPLAY_WORK_PER_BYTE * size
+        if self._engine.rebuilt:  # the log covers only the main state
+            return None
+        return _Written(path, _status(path), mark, head, 0, size, size + max(size, _SMALL_BYTES), most_work)
+
+    def _work(self) -> int:
+        return self._engine.stats()["join_work"]
+
+
+def _status(file: Path | int) -> tuple[int, ...]:
+    """What changes if a file is written, replaced, moved or linked, or if this process has forked."""
+    try:
+        status = os.stat(file)
+    except FileNotFoundError:  # another program has taken it already
+        return ()
+    place = (os.getpid(), status.st_dev, status.st_ino, status.st_nlink, status.st_mode)
+    return (*place, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
+
+
+def _is_unchanged(file: BinaryIO, written: _Written) -> bool:
+    """The times of files are coarse, so the content counts too. The last frame depends on all before it."""
+    if _status(file.fileno()) != written.status or file.seek(0, os.SEEK_END) != written.size:
+        return False
+    file.seek(written.last_frame_at)
+    return file.read(len(written.last_frame)) == written.last_frame
+
+
+def _append(file: BinaryIO, end: int, frame: bytes) -> None:
+    """Add a frame and force it to the disk, or else try to leave the file as it was."""
+    try:
+        file.seek(end)
+        rest = memoryview(frame)
+        while rest:
+            rest = rest[file.write(rest) :]
+        os.fsync(file.fileno())
+    except BaseException:
+        with suppress(OSError):
+            file.truncate(end)
+        raise
+
+
+def _mark(state: bytes) -> bytes:
+    return blake2b(state[:_MARKED_BYTES], digest_size=16).digest()
+
+
+def _checksum(last_frame: bytes, changes: bytes) -> bytes:
+    return blake2b(changes, digest_size=16, key=last_frame).digest()
+
+
+def last_saved_state(content: bytes) -> bytes:
+    """What `JoinEngine.restore` takes, for the last complete save in a file. Raises `IndexFormatError`.
+
+    Up to release 0.7.0, a file had only the state.
+    """
+    if not content.startswith(_MAGIC):
+        return content
+    last_frame = content[: _HEAD.size]
+    _, mark, length = _HEAD.unpack(last_frame.ljust(_HEAD.size))
+    position = _HEAD.size + length
+    state = content[_HEAD.size : position]
+    if len(state) != length or _mark(state) != mark:
+        raise IndexFormatError(_DAMAGED)
+    log = []
+    while len(head := content[position : position + _FRAME.size]) == _FRAME.size:
+        own_mark, length, checksum = _FRAME.unpack(head)
+        changes = content[position + _FRAME.size : position + _FRAME.size + length]
+        if own_mark != mark or len(changes) != length or _checksum(last_frame, changes) != checksum:
+            break
+        log.append(changes)
+        last_frame = head
+        position += _FRAME.size + length
+    if content.find(mark, position + 1) >= 0:
+        raise IndexFormatError(_DAMAGED)
+    if position < len(content):
+        logging.getLogger("sardonyx").info("the last save of the join state is incomplete; the one before is restored")
+    return replayed(state, b"".join(log)) if log else state
