@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from sardonyx import Broker, BrokerSettings, broker_files
+from sardonyx import Broker, BrokerSettings
 from sardonyx.cli import main
 from sardonyx.errors import IndexFormatError
 from sardonyx.generations import publish_generation
+from sardonyx.joins.state_file import StateWriter
 
 ABSENCE = "/order[@id->a] NOT FOLLOWED BY{a = b, 1 h} /ship[@id->b]"
 ORDER = '<order id="confidential" at="2026-05-04T09:00:00Z"/>'
@@ -108,13 +109,13 @@ def test_a_crash_between_the_two_files_repeats_no_alarm(monkeypatch):
     broker.save("a.sdx")
     assert absences(broker) == 1
     broker.publish('<order id="2" at="2026-05-06T09:00:00Z"/>', document_id="second")
-    replacing = broker_files.write_state
+    replacing = StateWriter.save
 
     def crash(*given):
         replacing(*given)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("sardonyx.broker.write_state", crash)
+    monkeypatch.setattr(StateWriter, "save", crash)
     with pytest.raises(KeyboardInterrupt):
         broker.save("a.sdx")
     assert [each.document_id for each in Broker.load("a.sdx").advance(timedelta(days=1))] == ["second"]
