@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import random
 import re
 import subprocess
@@ -11,6 +12,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
 from statistics import geometric_mean
@@ -24,7 +26,7 @@ from benchmarks.data import REAL_CORPORA, corpus
 from benchmarks.measure import Figure, peak_bytes
 from sardonyx import Broker
 
-__all__ = ["COMMAND", "cpu_seconds", "least", "peak_megabytes", "run", "write_orders"]
+__all__ = ["COMMAND", "cpu_seconds", "least", "outputs", "peak_megabytes", "run", "write_orders"]
 
 _MATCH = ("match", "--threads", "1", "--overwrite")
 _FIELDS = {
@@ -38,6 +40,10 @@ COMMAND = """
 from sardonyx.cli import main
 def work(arguments):
     main(arguments, standalone_mode=False)
+"""
+_NARROW_TERMINAL = """
+import os
+os.environ.update(FORCE_COLOR="1", TERM="xterm", COLUMNS="60")
 """
 _XML2ARROW = """
 import pyarrow, pyarrow.parquet, xml2arrow
@@ -177,6 +183,32 @@ def _beside_match_batch(folder: Path, samples: Sequence[bytes], rounds: int) -> 
     return {name: times[name] / times["engine"] for name in ways}
 
 
+def outputs(folder: Path, orders: int, rounds: int) -> Iterator[Figure]:
+    """The outputs for people and spreadsheets beside JSON lines. These times include the start of the command."""
+    for name, count in {"one.xml": 1, "all.xml": orders}.items():
+        write_orders(folder / name, count)
+    match, query = (*_MATCH, "--record", "order"), ("-q", "//line[quantity > 4]/sku")
+    fields = [f"--field={name}=/order/{path}" for name, (path, _, _) in _FIELDS.items()]
+    convert = ("convert", "--threads", "1", "--overwrite", "--record", "order", "--explode", "line", "-o")
+    shown = {"the table": query, "the table with fields": fields, "--nodes": (*query, "--nodes")}
+
+    def whole(arguments: Sequence[str], program: str = COMMAND) -> float:
+        before = os.times()
+        command = [sys.executable, "-c", f"{program}import sys\nwork(sys.argv[1:])", *arguments, "all.xml"]
+        subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
+        return sum(os.times()[2:4]) - sum(before[2:4])
+
+    pairs: dict[str, tuple[tuple[Sequence[str], str], Sequence[str]]] = {
+        "CSV": (((*convert, "lines.csv"), COMMAND), (*convert, "lines.jsonl"))
+    }
+    for name, options in shown.items():
+        pairs[name] = ((*match, *options), COMMAND), (*match, *options, "--json")
+        pairs[f"{name}, on a terminal"] = ((*match, *options), _NARROW_TERMINAL + COMMAND), (*match, *options, "--json")
+    for name, (ours, floor) in pairs.items():
+        spent = least({"ours": partial(whole, *ours), "floor": partial(whole, floor)}, rounds)
+        yield Figure("command line, outputs", f"{name} / JSON lines", spent["ours"] / spent["floor"], "times", 2)
+
+
 def _fits_in_a_dump(document: bytes) -> bool:
     """Whether a document is in UTF-8 and has no DOCTYPE."""
     return b"<!DOCTYPE" not in document and document.decode(errors="ignore").encode() == document
@@ -187,6 +219,8 @@ def run(full: bool) -> Iterator[Figure]:
     rounds = 7 if full else 3
     with tempfile.TemporaryDirectory() as folder:
         yield from _dump_to_table(Path(folder), 1_000_000 if full else 300_000, rounds)
+    with tempfile.TemporaryDirectory() as folder:
+        yield from outputs(Path(folder), 30_000, rounds)
     ratios = []
     for name in REAL_CORPORA if full else islice(REAL_CORPORA, 2):
         if samples := list(filter(_fits_in_a_dump, corpus(name))):

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import zip_longest
+from operator import itemgetter
 
 from rich.box import HEAVY_HEAD
 from rich.cells import cell_len
@@ -46,7 +47,7 @@ class Layout:
     def add_table(self, headings: Sequence[str], rows: Sequence[Sequence[Span]]) -> None:
         """Add a table, whose widest columns are folded until it fits. A row may lack its last cells."""
         columns = list(zip_longest([(heading, "bold") for heading in headings], *rows, fillvalue=("", "")))
-        lengths = [[_length(text) for text, _ in column] for column in columns]
+        lengths = [_lengths(list(map(itemgetter(0), column))) for column in columns]
         widths = _shared([max(*own, 1) for own in lengths], self._width - 3 * len(columns) - 1)
         head, *body = zip(*map(self._cells, columns, lengths, widths, strict=True), strict=True)
         box, outer = self._box, [width + 2 for width in widths]
@@ -82,11 +83,12 @@ class Layout:
 
     def _cells(self, column: Sequence[Span], lengths: Sequence[int], width: int) -> list[str]:
         """Each cell with its style, padded to a width. The lines of a folded cell are separated by line feeds."""
+        templates = {style: self._styled("{}", style) + "{}" for style in set(map(itemgetter(1), column))}
         return [
-            self._styled(text, style) + " " * (width - length)
+            templates[style].format(text, " " * (width - length))
             if length <= width
             else "\n".join(
-                [self._styled(line, style) + " " * (width - _length(line)) for line in self._folded(text, width)]
+                [templates[style].format(line, " " * (width - _length(line))) for line in self._folded(text, width)]
             )
             for (text, style), length in zip(column, lengths, strict=True)
         ]
@@ -123,6 +125,10 @@ class Layout:
 def _length(text: str) -> int:
     """How many cells of a terminal a text takes."""
     return len(text) if text.isascii() else cell_len(text)
+
+
+def _lengths(texts: Sequence[str]) -> list[int]:
+    return list(map(len if "".join(texts).isascii() else _length, texts))
 
 
 @cache

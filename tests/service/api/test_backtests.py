@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tracemalloc
 from pathlib import Path
 from unittest import mock
@@ -10,8 +11,10 @@ import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx import Subscription
+from sardonyx.document_batches import Batches
 from sardonyx.service import Service
 from sardonyx.store.reading import history
+from sardonyx.subscriptions.unreadable import UnreadableTally
 from tests.service.conftest import client_of, make
 
 
@@ -59,3 +62,31 @@ def test_large_documents_are_read_one_at_a_time(client: TestClient) -> None:
         assert tracemalloc.get_traced_memory()[1] < 6 * 2**20
     finally:
         tracemalloc.stop()
+
+
+def publish(client: TestClient, payloads: list[str]) -> None:
+    lines = "\n".join(json.dumps({"payload": payload}) for payload in payloads)
+    client.post("/v1/streams/s/documents", content=lines, headers={"Content-Type": "application/x-ndjson"})
+
+
+def test_a_registration_tries_the_stored_documents_in_batches(client: TestClient) -> None:
+    publish(client, [f"<a><n>{number},5</n></a>" for number in range(300)])
+    with (
+        mock.patch.object(Batches, "match", autospec=True, side_effect=Batches.match) as batches,
+        mock.patch.object(UnreadableTally, "add") as second_parse,
+    ):
+        none, unreadable = client.put("/v1/subscriptions/q", json={"query": "/a[n > 5]"}).json()["warnings"]
+    assert "none of the last 300 documents" in none
+    assert "300 unreadable values of n in 300 documents" in unreadable
+    assert (batches.call_count, second_parse.call_count) == (5, 0)
+
+
+def test_each_document_of_a_batch_may_have_the_whole_budget(tmp_path: Path) -> None:
+    with client_of(service := make(tmp_path, broker={"limits": {"cost_limit": 4000}})) as client:
+        publish(client, [f"<a id='{number}'><n>1,5</n>{30 * '<b/>'}</a>" for number in range(21)])
+        query = "/a[b[count(preceding-sibling::b) = 29]][not(n > 5)]"
+        with mock.patch.object(Batches, "match", autospec=True, side_effect=Batches.match) as batches:
+            found = service.backtest(Subscription("draft", query))
+        assert batches.call_count > 16
+        assert (found.tried, found.matched, list(found.caveats)) == (21, 21, [])
+        assert [each.values for each in found.unreadable] == [21]
