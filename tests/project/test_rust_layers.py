@@ -84,7 +84,7 @@ def test_only_the_door_of_joins_names_a_release_or_an_earlier_format():
     release = re.compile(r"\b\d+\.\d+\.\d+\b|legacy|\b(earlier|older|former|previous) release", re.IGNORECASE)
     assert {file.name: found[0] for file, text in below.items() if (found := release.search(text))} == {}
     formats = [kind for text in below.values() for kind in re.findall(r'"(SDX[A-Z]{4})\d"', text)]
-    assert sorted(formats) == ["SDXJOIN", "SDXPLAN", "SDXSEGM"]
+    assert sorted(formats) == ["SDXJLOG", "SDXJOIN", "SDXPLAN", "SDXSEGM"]
 
 
 def test_the_door_of_joins_adds_no_method_to_the_types_below_it():
