@@ -510,7 +510,10 @@ impl SegmentBuilder {
             bytes.extend_from_slice(self.ids.bytes_of(*number));
             offsets.push(bytes.len() as u32);
         }
-        writer.add(Section::RowSubscriptions, starts);
+        // Every row has a subscription or an entry, so equal counts mean exactly one for each row.
+        if starts[row_count as usize] != row_count {
+            writer.add(Section::RowSubscriptions, starts);
+        }
         writer.add(Section::IdSlots, hash_slots(&bytes, &offsets));
         writer.add(Section::IdBytes, bytes);
         writer.add(Section::IdOffsets, offsets);

@@ -64,7 +64,7 @@ sections! {
     Columns,
     /// The minimum and maximum of each block of each column (f32, `zones.rs`).
     Zones,
-    /// The first subscription or entry of each row (u32).
+    /// The first subscription or entry of each row (u32). Empty if each row has exactly one.
     RowSubscriptions,
     /// The subscription of each entry (u32, `alternatives.rs`).
     EntryOrigins,

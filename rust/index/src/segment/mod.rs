@@ -360,8 +360,6 @@ impl Segment {
 
     #[inline(always)]
     pub fn view(&self) -> SegmentView<'_> {
-        let row_subscriptions: &[u32] = self.image.section(Section::RowSubscriptions);
-        let entries: &[u32] = self.image.section(Section::EntryOrigins);
         let facts: &[u64] = self.image.section(Section::Facts);
         SegmentView {
             strings: self.strings(),
@@ -370,9 +368,7 @@ impl Segment {
             columns: self.image.section(Section::Columns),
             zones: self.image.section(Section::Zones),
             tables: &self.tables,
-            row_subscriptions,
-            // Every row has a subscription, so equal counts mean exactly one for each row.
-            one_subscription_per_row: row_subscriptions.len() == self.ids().len() + entries.len() + 1,
+            row_subscriptions: self.image.section(Section::RowSubscriptions),
             longest_string: facts[0] as usize,
             written_signatures: facts[2] as u32,
         }
@@ -410,9 +406,8 @@ pub struct SegmentView<'a> {
     columns: &'a [u64],
     zones: &'a [f32],
     pub(crate) tables: &'a TableCache,
+    /// Empty if row numbers and subscription numbers coincide.
     row_subscriptions: &'a [u32],
-    /// If true, row numbers and subscription numbers coincide.
-    one_subscription_per_row: bool,
     longest_string: usize,
     written_signatures: u32,
 }
@@ -453,7 +448,7 @@ impl<'a> SegmentView<'a> {
 
     /// The number of rows, including the alternatives.
     pub(crate) fn all_row_count(&self) -> u32 {
-        (self.row_subscriptions.len() - 1) as u32
+        self.records[self.records.len() - 1].row
     }
 
     #[inline]
@@ -463,7 +458,7 @@ impl<'a> SegmentView<'a> {
 
     #[inline]
     pub(crate) fn subscriptions_of_rows(&self, rows: Range<u32>) -> Range<u32> {
-        if self.one_subscription_per_row {
+        if self.row_subscriptions.is_empty() {
             return rows;
         }
         self.row_subscriptions[rows.start as usize]..self.row_subscriptions[rows.end as usize]
@@ -471,6 +466,9 @@ impl<'a> SegmentView<'a> {
 
     #[inline]
     pub fn row_of(&self, subscription: u32) -> u32 {
+        if self.row_subscriptions.is_empty() {
+            return subscription;
+        }
         (self.row_subscriptions.partition_point(|start| *start <= subscription) - 1) as u32
     }
 

@@ -137,14 +137,19 @@ impl RowCosts<'_> {
         })
     }
 
+    /// The expected size of the row's group.
+    pub(super) fn members(&self, key: Option<&RowClause>, context_rows: usize) -> f64 {
+        key.map_or(context_rows as f64, |key| {
+            let usage = self.catalog.test_of(&self.conditions.literals(key)[0]);
+            1.0 + usage.occurrences * usage.collision_share()
+        })
+    }
+
     /// The cost in the groups of the clause `key`, or in the group without a key, which has up to `context_rows` rows.
     pub(super) fn grouped(&self, key: Option<&RowClause>, context_rows: usize) -> GroupCost {
         let key_literals = key.map_or(&[][..], |key| self.conditions.literals(key));
         let candidates = key.and_then(|key| self.key_share(key)).unwrap_or(1.0);
-        let members = key_literals.first().map_or(context_rows as f64, |literal| {
-            let usage = self.catalog.test_of(literal);
-            1.0 + usage.occurrences * usage.collision_share()
-        });
+        let members = self.members(key, context_rows);
         let copied_literals =
             key_literals.len().saturating_sub(1) * (self.conditions.literal_count() - key_literals.len());
         let mut cost = GroupCost {

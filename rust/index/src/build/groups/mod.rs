@@ -27,6 +27,8 @@ use std::ops::Range;
 
 /// A context path with fewer rows gets no groups.
 const MIN_CONTEXT_ROWS: usize = 32;
+/// Alternatives form no smaller groups, whose records would take more memory than the filters.
+const MIN_ALTERNATIVE_MEMBERS: f64 = 8.0;
 /// The most rows of one signature whose constants are counted.
 const COUNTED_ROWS: usize = 4096;
 /// The most rows of one signature whose costs are estimated.
@@ -189,6 +191,10 @@ impl GroupPlan {
                 let offers = std::iter::once(None).chain(keys.take(MAX_OFFERED_KEYS).map(Some));
                 let priced = offers.map(|key| (costs.grouped(key, context_rows).total(), key));
                 let (_, key) = priced.min_by(|a, b| a.0.total_cmp(&b.0))?;
+                let is_alternative = builder.signatures[grouped.signature as usize].is_alternative;
+                if is_alternative && costs.members(key, context_rows) < MIN_ALTERNATIVE_MEMBERS {
+                    return None;
+                }
                 grouped.key = key.map(|key| key.number);
                 estimate.key_test = key.map(|key| conditions.literals(key)[0].test);
             }
