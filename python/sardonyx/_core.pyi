@@ -87,6 +87,18 @@ type Matcher = Literal["inverted", "xpush", "naive"]
 type Strategy = Literal["naive", "F", "FW", "FWR", "shared"]
 type Schema = tuple[Mapping[str, Sequence[str]], Sequence[Sequence[str]]]
 """Of a DTD: the elements that each element may contain, and chains of siblings in their order."""
+type Letter = tuple[str, str, str | None, str | None, int | None, int | None, int | None]
+"""The first fields of a `DeadLetter`. Only the error of a deadline has a document id."""
+type FieldAnswer = tuple[dict[str, Any], list[tuple[str, str]], list[str]]
+"""The values of fields by name, the kind and the message of each error, and the notes for `FieldTally`."""
+type Hits = tuple[list[tuple[str, str | None, int, str, int, int]], list[list[int]]]
+"""The fields of each distinct `Hit`, and for each match the places of its hits among these."""
+type Answer = tuple[list[str], list[str | None], Hits | None, list[Letter], FieldAnswer | None]
+"""For one document: the sorted ids of its matches, the result of each, their hits, its errors and its fields."""
+type DerivedRow = tuple[int, str, str, int, str, int]
+"""A row of `JoinOutput.derived`."""
+type JoinRows = tuple[list[tuple[Any, ...]], list[DerivedRow], list[Letter], int, list[tuple[Any, str]], View]
+"""The first fields of `JoinOutput`, with tuples in place of tables. A notification has the fields of `Notification`."""
 
 @type_check_only
 class ErrorFields(TypedDict):
@@ -377,6 +389,18 @@ class Index:
         sharing: int = 1,
     ) -> list[tuple[str, str | None]]:
         """As `match`, with what each transformation made, by the subscriptions of a moment."""
+    def answer(
+        self,
+        payload: bytes | str,
+        stream: str | None,
+        arrival_us: int | None,
+        matcher: Matcher,
+        hits: bool,
+        fields: FieldReader | None,
+        view: View,
+        sharing: int,
+    ) -> Answer:
+        """As `match_batch`, for one document and without Arrow."""
     def match_nodes(
         self,
         payload: bytes | str,
@@ -590,7 +614,7 @@ class TimeZone:
 
 @final
 class FieldReader:
-    """Reads typed fields for `Index.match_batch`.
+    """Reads typed fields for `Index.match_batch` and `Index.answer`.
 
     Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id. The id
     of a struct's member is `struct.member`. By id, `notations` has the formats, the time zone, the decimal mark, the
@@ -869,6 +893,23 @@ class JoinState:
 
         The keys are the fields of `sardonyx.joins.output.JoinOutput`.
         """
+    def publish_one(
+        self,
+        index: Index,
+        payload: bytes | str,
+        stream: str | None,
+        now_us: int,
+        matcher: Matcher,
+        hits: bool,
+        fields: FieldReader | None,
+        document_id: str | None,
+        place: int,
+        timing: tuple[int | None, int, bool, int],
+    ) -> tuple[Answer, JoinRows | None]:
+        """As `publish` with `matching`, for one document and without Arrow. None stands for empty rows.
+
+        `timing` is a `sardonyx.joins.reception.Timing`. A document without an id is matched, but not joined.
+        """
     def count(
         self,
         index: Index,
@@ -914,6 +955,10 @@ class JoinState:
         stream_sets: Sequence[int] | None = None,
     ) -> dict[str, Any]:
         """See `JoinEngine.advance`. The answer is as of `publish`."""
+    def advance_rows(
+        self, index: Index, time_us: int, now_us: int, stream_sets: Sequence[int] | None
+    ) -> JoinRows | None:
+        """As `advance`, without Arrow; None if there is nothing to report."""
     def pause(
         self,
         index: Index,

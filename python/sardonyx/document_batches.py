@@ -164,10 +164,7 @@ class _Report:
         first = len(self._notifications)
         for rows, tables in derived:
             self.add_tables(tables, joined.derived[rows], {})
-        if marks := joined.derived_uncertainties():
-            self._notifications[first:] = [
-                replace(found, uncertainty=marks.get(found.document_id)) for found in self._notifications[first:]
-            ]
+        self._notifications[first:] = joined.with_uncertainties(self._notifications[first:])
 
     def report(self, documents: int) -> PublishReport:
         found = (tuple(self._notifications), tuple(self.letters))
@@ -189,13 +186,13 @@ class Batches:
         self._settings = settings
         self._file_times = file_times
         self.holds = IteratorHolds(engine)
-        self._unreturned: deque[PublishReport] = deque()
+        self.unreturned: deque[PublishReport] = deque()
         """The results of calls that ended in an exception. Joins would not give them a second time."""
         self._index, self._engine = engine.index, engine
-        self._reception = Reception(settings.joins, dates_all_streams=ALL_STREAMS in engine.settings)
+        self.reception = Reception(settings.joins, dates_all_streams=ALL_STREAMS in engine.settings)
         self._repairer, self._matcher = repairer, matcher
         self._threads, self._limits = settings.threads, settings.limits
-        self._clock = BrokerClock(engine, self._reception, settings.joins)
+        self.clock = BrokerClock(engine, self.reception, settings.joins)
         self._losses = losses
         self.watch = MatchWatch(engine.index, settings.limits, losses)
 
@@ -299,7 +296,7 @@ class Batches:
         try:
             if together or isinstance(documents, Sequence):
                 given = list(items)
-                is_one_unit = together is not False and given and self._joins(self._index.view())
+                is_one_unit = together is not False and given and self.joins(self._index.view())
                 length = len(given) if is_one_unit else _PUBLISH_DOCUMENTS
                 for start in range(0, len(given), length):
                     publish(given[start : start + length], None)
@@ -310,7 +307,7 @@ class Batches:
         except BaseException as error:
             report = found.report(0)
             if self._engine.has_joined and (report.notifications or report.dead_letters):
-                self._unreturned.append(report)
+                self.unreturned.append(report)
                 error.add_note("the next call that publishes or advances returns the notifications so far")
             raise
 
@@ -382,7 +379,7 @@ class Batches:
         # Everything is matched and joined with the subscriptions of one moment.
         view = self._index.view()
         now = datetime.now(UTC)
-        if has_joins := bool(chunk) and self._joins(view):
+        if has_joins := bool(chunk) and self.joins(view):
             chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
             chunk = self._file_times.dated(chunk)
         if len(chunk) < len(given):
@@ -393,7 +390,7 @@ class Batches:
             return
         if hold is not None and not is_last:
             hold.hold()
-        arrived = self._clock.checked(self._reception.receive(chunk, now))._replace(places=found.ids.places(chunk))
+        arrived = self.clock.checked(self.reception.receive(chunk, now))._replace(places=found.ids.places(chunk))
         output = self._join(arrived, together, threads, shares, routes)
         if hold is not None and hold.has_yielded and "late_document" in output.errors["kind"].to_pylist():
             found.doubt_deadlines()
@@ -417,7 +414,7 @@ class Batches:
         self._engine.has_joined = True
         for start in range(0, len(documents), _PUBLISH_DOCUMENTS):
             found, part = _Report(ids), documents[start : start + _PUBLISH_DOCUMENTS]
-            output = self._join(arrived := self._reception.receive(part, datetime.now(UTC)), False, None, shares)
+            output = self._join(arrived := self.reception.receive(part, datetime.now(UTC)), False, None, shares)
             matches, errors = self._repairer.advised(output.matched, arrived.payloads, arrived.texts)
             found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, None, shares))
             tables = payloads.collect([(0, (matches, errors))], {})
@@ -429,11 +426,11 @@ class Batches:
         """As `Broker.publish_batch`."""
         table = self._document_columns(documents, makes_ids=True)
         found = BatchTables(ids, self._settings.hits)
-        is_one_unit = together and table.num_rows > 0 and self._joins(self._index.view())
+        is_one_unit = together and table.num_rows > 0 and self.joins(self._index.view())
         for rows in [table] if is_one_unit else _slices(table):
-            view, arrived = self._index.view(), self._reception.receive_table(rows)
-            if self._joins(view):
-                arrived = self._clock.checked(arrived)
+            view, arrived = self._index.view(), self.reception.receive_table(rows)
+            if self.joins(view):
+                arrived = self.clock.checked(arrived)
                 repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads), arrived.trees)
                 arrived = arrived._replace(payloads=repaired, trees=None) if repairs else arrived
                 output = self._join(arrived, together, threads)
@@ -472,35 +469,29 @@ class Batches:
             hits=self._settings.hits,
         )
 
-    def advance(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishReport:
-        """As `Broker.advance`."""
-        found, now_us = _Report(ids), to_microseconds(datetime.now(UTC))
-        outputs = self._advanced(target, now_us)
-        self._add_unreturned(found)
-        for output in outputs:
-            found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
-        return found.report(0)
-
     def advance_tables(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishTables:
         """As `Broker.advance_batch`."""
         found = BatchTables(ids, self._settings.hits)
         now_us = to_microseconds(datetime.now(UTC))
-        outputs = self._advanced(target, now_us)
+        advances = self.clock.advances(target)
+        outputs = [self._engine.advance(time_us, now_us, stream_sets=stream_sets) for time_us, stream_sets in advances]
         self._add_unreturned(found)
         for output in outputs:
             found.add_joined(output, None, self._match_derived(output, now_us, None))
         return found.report(0)
 
-    def _advanced(self, target: datetime | timedelta | None, now_us: int) -> list[JoinOutput]:
-        advances = self._clock.advances(target)
-        return [self._engine.advance(time_us, now_us, stream_sets=stream_sets) for time_us, stream_sets in advances]
+    def take_unreturned(self) -> Iterator[PublishReport]:
+        """Remove the `unreturned` results, oldest first."""
+        with suppress(IndexError):  # another thread was quicker
+            while self.unreturned:
+                yield self.unreturned.popleft()
 
     def _add_unreturned(self, found: _Report | BatchTables) -> None:
-        while self._unreturned:
-            with suppress(IndexError):  # another thread was quicker
-                found.add_report(self._unreturned.popleft())
+        for report in self.take_unreturned():
+            found.add_report(report)
 
-    def _joins(self, view: _core.View) -> bool:
+    def joins(self, view: _core.View) -> bool:
+        """Whether documents go to the join state: they do from the first on that is published to a join."""
         self._engine.has_joined = self._engine.has_joined or view.joins > 0
         return self._engine.has_joined
 

@@ -113,6 +113,11 @@ class LossLog:
             errors = ((each.kind, each.subscription_id) for each in letters)
             self._by_kind(errors, letters.__getitem__, "PublishReport.dead_letters")
 
+    def field_letters(self, letters: Sequence[DeadLetter]) -> None:
+        """Log the dead letters that a `PublishReport` has for its fields."""
+        if letters:
+            self._loss("field", len(letters), letters[0], "PublishReport.dead_letters")
+
     def unstored(self, letters: Sequence[DeadLetter]) -> None:
         """Log the dead letters that a store has added to the dead letters of its publisher."""
         if letters:

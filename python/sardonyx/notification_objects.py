@@ -1,4 +1,4 @@
-"""Makes many `Notification` objects at once.
+"""Makes many `Notification` objects at once, and the dead letters beside them.
 
 The constructor of a frozen dataclass calls `object.__setattr__` for each field, which takes longer than matching the
 document and hashing the id. So the fields are set in a mutable object with the same slots, whose class is then changed.
@@ -10,9 +10,10 @@ from collections.abc import Iterable
 from itertools import repeat
 from typing import Any
 
-from sardonyx.model import Hit, Notification
+from sardonyx import _core
+from sardonyx.model import DeadLetter, Hit, Notification
 
-__all__ = ["from_rows", "of_document"]
+__all__ = ["from_rows", "letters_of", "of_document"]
 
 
 class _Mutable:
@@ -55,3 +56,11 @@ def of_document(
             subscription_ids, notification_ids, results, hits, strict=False
         )
     )
+
+
+def letters_of(errors: Iterable[_core.Letter], document_id: str | None) -> list[DeadLetter]:
+    """The core's errors as dead letters. Those that name no document are about the given one."""
+    return [
+        DeadLetter(kind, message, document_id if name is None else name, subscription_id, line, column, offset)
+        for kind, message, name, subscription_id, line, column, offset in errors
+    ]

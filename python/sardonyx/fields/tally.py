@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import reduce
 from typing import Any, Protocol
@@ -67,8 +67,7 @@ class FieldTally:
 
     def add(self, values: Any, errors: Any, field_errors: Any) -> None:
         """Count documents by the Arrow tables that `MatchReport` calls `fields`, `errors` and `field_errors`."""
-        for key in map(bytes.decode, field_errors.schema.metadata or ()):
-            (self.details if key.startswith(DETAIL) else self._misread).add(key)
+        self._add_notes(map(bytes.decode, field_errors.schema.metadata or ()))
         if self._rescued is not None:
             counts = _path_counts(values.column(self._rescued))
             self._count_rescued(counts.total(), counts)
@@ -83,6 +82,29 @@ class FieldTally:
             self._has_values |= bool(seen or failed)
             seen.update(_with_members(self._columns, failed | (nulls - seen)))
             self.unseen = [field for field in self.unseen if field.full_name not in seen]
+
+    def _add_notes(self, notes: Iterable[str]) -> None:
+        for key in notes:
+            (self.details if key.startswith(DETAIL) else self._misread).add(key)
+
+    def add_document(self, values: Mapping[str, Any], has_errors: bool, notes: Sequence[str]) -> list[str]:
+        """Count the one document of a call, and return the new `warnings`.
+
+        The next call may bring another kind of document, so fields are missing only if many have had none of them.
+        """
+        self._add_notes(notes)
+        self._documents += 1
+        if self.unseen and (
+            has_errors
+            or any(values[column.name] is not None for column in self._columns)
+            or any(key.startswith(_FOUND_NULL) for key in notes)
+        ):
+            self.unseen = []
+        self.details.log()
+        warnings = list(self.misreadings()) if len(self._reported) < len(self._misread) else []
+        if self.unseen and self._documents >= _TELLING_DOCUMENTS:
+            warnings += self.missing(where=f"none of the first {_TELLING_DOCUMENTS} documents")
+        return warnings
 
     def share_seen_paths(self, seen: set[tuple[str, str]]) -> None:
         """Add the name and path of each field that has had a node to a set, and count the fields in it as seen."""
@@ -144,7 +166,7 @@ class FieldTally:
                 fields = f"field{'s' * (len(names) > 1)} {', '.join(names[:_NAMED_FIELDS])}{more}"
                 yield f"{fields}: {reason}. A field {{type: rescued}} would keep such values"
 
-    def missing(self, *, is_complete: bool = False) -> list[str]:
+    def missing(self, *, is_complete: bool = False, where: str | None = None) -> list[str]:
         """The `warnings` about unseen fields, which later calls do not repeat."""
         paths = {each.names: each.path for each in each_field(self._columns)}
         has_nodes = len(self.unseen) < len(paths)
@@ -152,7 +174,7 @@ class FieldTally:
         if self._documents < least:
             return []
         unseen, self.unseen = {each.names: each for each in self.unseen}, []
-        where = "no document" if is_complete else "no document of a batch"
+        where = where or ("no document" if is_complete else "no document of a batch")
         messages = []
         for names, each in unseen.items():
             # A wrong path usually leaves its values to the rescued column, which has a warning of its own.

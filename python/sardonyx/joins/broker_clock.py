@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 
 from sardonyx.inputs.given_times import TimeForm
 from sardonyx.joins.engine import JoinEngine
-from sardonyx.joins.reception import Arrived, Reception
+from sardonyx.joins.reception import Arrived, Reception, Timing
 from sardonyx.joins.undated import is_meant_for
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
@@ -50,9 +50,7 @@ class BrokerClock:
         is_undated = arrived.undated
         if not (is_undated if isinstance(is_undated, bool) else is_undated.true_count):
             return arrived
-        self._has_undated = True
-        unused = self._unused_streams and self._unused_streams.difference(self._engine.used_streams())
-        if not unused:
+        if not (unused := self._unused_beside_undated()):
             return arrived
         if isinstance(is_undated, bool):
             is_undated = pa.repeat(True, len(arrived.ids))
@@ -64,6 +62,24 @@ class BrokerClock:
         is_refused = pc.and_(is_undated, pc.is_in(streams, pa.array(misdirected, pa.string())))
         others = pa.scalar(TimeForm.INSTANT, pa.uint8()) if arrived.time_forms is None else arrived.time_forms
         return arrived._replace(time_forms=pc.if_else(is_refused, pa.scalar(TimeForm.MISDIRECTED, pa.uint8()), others))
+
+    def checked_timing(self, timing: Timing, stream: str | None) -> Timing:
+        """As `checked`, for one document."""
+        if stream in self._unused_streams:
+            self._unused_streams -= {stream}
+        time_us, _, is_undated, arrival_us = timing
+        if (
+            is_undated
+            and (unused := self._unused_beside_undated())
+            and is_meant_for(unused, stream, self._engine.index)
+        ):
+            return time_us, TimeForm.MISDIRECTED, True, arrival_us
+        return timing
+
+    def _unused_beside_undated(self) -> frozenset[str]:
+        """Note that a document is undated. Returns the streams of `timestamps` that have never had a document."""
+        self._has_undated = True
+        return self._unused_streams and self._unused_streams.difference(self._engine.used_streams())
 
     def advances(self, target: object) -> list[Advance]:
         """What `Broker.advance` does, in this order. Raises `TypeError` and `ValueError`."""

@@ -6,6 +6,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from datetime import datetime, time
+from itertools import repeat
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -20,13 +21,24 @@ from sardonyx.joins.declared_times import (
     time_zones,
     with_time_zones,
 )
-from sardonyx.joins.output import TIME_WARNINGS, JoinOutput, JoinWarning, WarningLog
+from sardonyx.joins.output import TIME_WARNINGS, Joined, JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
-from sardonyx.joins.reception import Arrived
-from sardonyx.model import to_microseconds
+from sardonyx.joins.reception import Arrived, Timing
+from sardonyx.model import Document, is_unicode, to_microseconds
+from sardonyx.notification_objects import from_rows, letters_of
+from sardonyx.settings import MatcherName
 
-__all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "core_state", "join_in_step", "warn_of_separate_patterns"]
+__all__ = [
+    "JoinEngine",
+    "Matching",
+    "Objects",
+    "Pause",
+    "StreamSet",
+    "core_state",
+    "join_in_step",
+    "warn_of_separate_patterns",
+]
 
 _FOR_OWNERS = (
     "belated_reply",
@@ -38,6 +50,9 @@ _FOR_OWNERS = (
 )
 _MANY_PATTERNS = 100
 _UNLIMITED = 2**62
+
+type Objects = tuple[Joined, _core.View]
+"""What a call has led to, and the subscriptions of its moment. Such a call gives None if it has led to nothing."""
 
 
 def warn_of_separate_patterns(before: int, index: _core.Index) -> None:
@@ -250,6 +265,33 @@ class JoinEngine:
             _, found = _core.join_in_step(states, readers, *arrived.columns, *reception, _UNLIMITED, _UNLIMITED, *marks)
             answers += (found[number] for number in range(len(states)))
         return self._joined(answers)
+
+    def join_one(
+        self, document: Document, payload: bytes | str, place: int, timing: Timing, now_us: int, matcher: MatcherName,
+        hits: bool, fields: _core.FieldReader | None,
+    ) -> tuple[_core.Answer, Objects | None]:  # fmt: skip
+        """As `join` with `matching`, for one document and without Arrow. The engine must have no `rebuilt` states."""
+        name = document.document_id
+        answer, rows = self._state.publish_one(
+            self.index, payload, document.stream, now_us, matcher, hits, fields,
+            name if name.isascii() or is_unicode(name) else None, place, timing,
+        )  # fmt: skip
+        return answer, None if rows is None else self._objects(rows, name, now_us)
+
+    def advance_objects(self, time_us: int, now_us: int, stream_sets: Sequence[int] | None) -> Objects | None:
+        """As `advance`, with Python objects. It makes Arrow tables only for `rebuilt` states."""
+        if self.follow_index():
+            output = self.advance(time_us, now_us, stream_sets=stream_sets)
+            return output.objects(now_us), output.view or self.index.view()
+        rows = self._state.advance_rows(self.index, time_us, now_us, stream_sets)
+        return None if rows is None else self._objects(rows, None, now_us)
+
+    def _objects(self, rows: _core.JoinRows, document_id: str | None, now_us: int) -> Objects:
+        notifications, derived, errors, repetitions, warnings, view = rows
+        if warnings:
+            self._warn([JoinWarning(*each) for each in warnings])
+        letters = letters_of(errors, document_id) if errors else ()
+        return Joined.of(from_rows(notifications), derived, repeat(now_us), letters, repetitions), view
 
     def join_witnesses(self, witnesses: pa.Table, arrival_us: int | None) -> JoinOutput:
         """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import groupby, pairwise, repeat
 from typing import Any, Literal, NamedTuple
@@ -140,6 +140,22 @@ class Joined:
     budgets: tuple[int, ...] = ()
     """For each derived document a number, for `sharing`: those of one document or of one deadline share a budget."""
 
+    @classmethod
+    def of(
+        cls, notifications: Iterable[Notification], derived: Sequence[_core.DerivedRow], arrivals_us: Iterable[int],
+        errors: Iterable[DeadLetter], repetitions: int,
+    ) -> Joined:  # fmt: skip
+        """From the core's output. `arrivals_us` has the arrival of each derived document."""
+        letters = [each for each in errors if each.kind in JOIN_ERRORS or each.subscription_id is not None]
+        if not derived:
+            return cls(tuple(notifications), (), (), tuple(letters), repetitions)
+        made = [
+            Document(name, payload, stream, from_microseconds(time_us), arrival=from_microseconds(arrival_us))
+            for (_, stream, name, time_us, payload, _), arrival_us in zip(derived, arrivals_us, strict=False)
+        ]
+        origins, *_, budgets = zip(*derived, strict=True)
+        return cls(tuple(notifications), tuple(made), origins, tuple(letters), repetitions, budgets)
+
     def __len__(self) -> int:
         """How many notifications, dead letters and derived documents it has; the `limit` of an advance counts these."""
         return len(self.notifications) + len(self.dead_letters) + len(self.derived)
@@ -148,6 +164,11 @@ class Joined:
         """By the id of a derived document, the `uncertainty` of the notification that has published it, if any."""
         publishers = self.notifications if self.derived else ()
         return {found.notification_id: found.uncertainty for found in publishers if found.uncertainty}
+
+    def with_uncertainties(self, matches: list[Notification]) -> list[Notification]:
+        """The matches of the derived documents, each as uncertain as its document."""
+        marks = self.derived_uncertainties()
+        return [replace(found, uncertainty=marks.get(found.document_id)) for found in matches] if marks else matches
 
 
 class JoinOutput(NamedTuple):
@@ -223,30 +244,10 @@ class JoinOutput(NamedTuple):
         if self.is_empty:
             return Joined((), (), (), (), self.repetitions)
         ids, now_us = (None, arrived) if isinstance(arrived, int) else (arrived.ids, arrived.now_us)
-        rows = self.derived.to_pylist()
-        made = [
-            Document(
-                row["document_id"],
-                row["payload"],
-                row["stream"],
-                from_microseconds(row["timestamp_us"]),
-                arrival=from_microseconds(now_us if isinstance(now_us, int) else now_us[row["document"]].as_py()),
-            )
-            for row in rows
-        ]
-        letters = [
-            DeadLetter(**error)
-            for error in self.named_errors(ids).to_pylist()
-            if error["kind"] in JOIN_ERRORS or error["subscription_id"] is not None
-        ]
-        return Joined(
-            tuple(_notifications(self.notifications)),
-            tuple(made),
-            tuple(row["document"] for row in rows),
-            tuple(letters),
-            self.repetitions,
-            tuple(row["budget"] for row in rows),
-        )
+        derived = list(zip(*(column.to_pylist() for column in self.derived.columns), strict=True))
+        arrivals_us = repeat(now_us) if isinstance(now_us, int) else now_us.take(self.derived["document"]).to_pylist()
+        letters = [DeadLetter(**error) for error in self.named_errors(ids).to_pylist()]
+        return Joined.of(_notifications(self.notifications), derived, arrivals_us, letters, self.repetitions)
 
 
 def sharing(origins: Sequence[int]) -> Iterator[tuple[int, int, int]]:

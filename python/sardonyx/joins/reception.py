@@ -1,4 +1,4 @@
-"""Documents that arrive for joins, as the columns that the core takes: from `Document`s, or from an Arrow table."""
+"""Documents that arrive for joins, as the core takes them: one `Document`, several, or an Arrow table."""
 
 from __future__ import annotations
 
@@ -14,17 +14,21 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.inputs.columns import DocumentColumns
-from sardonyx.inputs.given_times import TimeForm, forms_of
+from sardonyx.inputs.given_times import TimeForm, form_of, forms_of
 from sardonyx.inputs.parsed import trees_of
 from sardonyx.inputs.payloads import arrivals_us, payload_array, single
 from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
 from sardonyx.model import DeadLetter, Document, Stamp, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
-__all__ = ["Arrived", "Reception", "dated", "document_columns", "is_too_far_ahead", "payloads_of", "unnamed"]
+__all__ = ["Arrived", "Reception", "Timing", "dated", "document_columns", "is_too_far_ahead", "payloads_of", "unnamed"]
 
 _LOCAL_TIMES = {b"zone": b"none"}
 """The metadata of a column of timestamps that was given without a zone."""
+
+
+type Timing = tuple[int | None, TimeForm, bool, int]
+"""What `Arrived` has for one document in `timestamps_us`, `time_forms`, `undated` and `arrivals_us`."""
 
 
 class Arrived(NamedTuple):
@@ -75,13 +79,18 @@ class Reception:
         self.dates_all_streams = dates_all_streams
         self.clock = ArrivalClock(settings.ahead)
 
-    def _arrives(self, is_dated: bool, arrival: datetime | None = None) -> int:
-        """When a document arrives that comes now; if that is its timestamp, it is later than the one before."""
-        if self._is_replay and arrival is not None:
-            now_us = max(to_microseconds(arrival), self.clock.last_us)
+    def timing(self, document: Document) -> Timing:
+        """Let a document arrive now. If that is its timestamp, it is later than the one before."""
+        if self._is_replay and document.arrival is not None:
+            now_us = max(to_microseconds(document.arrival), self.clock.last_us)
         else:
             now_us = time.time_ns() // 1000
-        return self.clock.read(now_us) if is_dated else self.clock.stamp(now_us)
+        if (moment := document.timestamp) is not None:
+            return to_microseconds(moment), form_of(moment), isinstance(moment, Stamp), self.clock.read(now_us)
+        arrival_us = self.clock.stamp(now_us)
+        if self.dates_all_streams or not is_undated(document, self._settings):
+            return None, TimeForm.INSTANT, False, arrival_us
+        return arrival_us, TimeForm.INSTANT, True, arrival_us
 
     def receive(self, documents: Sequence[Document], now: datetime) -> Arrived:
         """Convert documents; those without an arrival arrive `now`."""
@@ -89,15 +98,11 @@ class Reception:
             return self._receive_columns(documents, to_microseconds(documents.arrival or now))
         times = [d.timestamp and to_microseconds(d.timestamp) for d in documents]
         undated = [isinstance(d.timestamp, Stamp) for d in documents]
-        if self._is_replay or None in times:
-            each = [self._arrives(d.timestamp is not None, d.arrival) for d in documents]
-            for at, document in enumerate(documents):
-                if not self.dates_all_streams and is_undated(document, self._settings):
-                    times[at] = each[at]
-                    undated[at] = True
+        if documents and (self._is_replay or None in times):
+            times, _, undated, each = map(list, zip(*map(self.timing, documents), strict=True))
             arrivals = pa.array(each, pa.int64())
         else:
-            arrivals = self._arrives(True)
+            arrivals = self.clock.read(time.time_ns() // 1000) if documents else self.clock.last_us
         payloads, texts = payloads_of([d.payload for d in documents])
         streams = [d.stream for d in documents]
         return Arrived(

@@ -8,7 +8,8 @@ use arrow_data::ArrayData;
 use arrow_pyarrow::PyArrowType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyInt};
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyBool, PyDateTime, PyDelta, PyInt, PyTzInfo};
 use sardonyx_document::timestamps::{self, MOMENTS};
 use sardonyx_join::time::parse_instant;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -21,6 +22,18 @@ pub(crate) fn clock() -> i64 {
 /// An arrival that was given, or else the clock. One beyond the years 1 to 9999 counts as the nearest within them.
 pub(crate) fn or_clock(arrival: Option<i64>) -> i64 {
     arrival.map_or_else(clock, |given| given.clamp(*MOMENTS.start(), *MOMENTS.end()))
+}
+
+/// Microseconds since 1970 as a `datetime`, in UTC or without a zone.
+pub(crate) fn to_datetime(py: Python<'_>, time_us: i64, has_zone: bool) -> PyResult<Bound<'_, PyAny>> {
+    static EPOCHS: [PyOnceLock<Py<PyDateTime>>; 2] = [const { PyOnceLock::new() }; 2];
+    let epoch = EPOCHS[usize::from(has_zone)].get_or_try_init(py, || {
+        let zone = has_zone.then(|| PyTzInfo::utc(py)).transpose()?;
+        PyDateTime::new(py, 1970, 1, 1, 0, 0, 0, 0, zone.as_deref()).map(Bound::unbind)
+    })?;
+    let seconds = time_us.div_euclid(1_000_000);
+    let (days, seconds) = (seconds.div_euclid(86_400) as i32, seconds.rem_euclid(86_400) as i32);
+    epoch.bind(py).add(PyDelta::new(py, days, seconds, time_us.rem_euclid(1_000_000) as i32, false)?)
 }
 
 /// Reads a time from text, as microseconds since 1970.

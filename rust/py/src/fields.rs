@@ -1,5 +1,7 @@
 //! `FieldReader`, and the fields of a batch as Arrow.
 
+mod values;
+
 use crate::index::Index;
 use crate::time_zones::TimeZone;
 use arrow_array::cast::AsArray;
@@ -16,6 +18,7 @@ use arrow_pyarrow::PyArrowType;
 use arrow_schema::{ArrowError, DataType, Schema, SchemaRef, TimeUnit};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 use sardonyx_core::fields::{
     Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Survey, Table, Values,
     spellings,
@@ -129,11 +132,29 @@ fn scalar(kind: &DataType) -> Option<Scalar> {
 }
 
 impl FieldReader {
-    /// The values and the errors. The metadata of the errors has a key `kind:field` for each misreading, and a key
-    /// for each detail: `detail`, the field, its name and an example, separated by NUL. Only a survey keeps their rows.
-    pub(crate) fn to_arrow(&self, mut table: Table) -> Result<[RecordBatch; 2], ArrowError> {
+    /// The values and the errors, whose metadata has a key for each of the [`Self::notes`].
+    pub(crate) fn to_arrow(&self, table: Table) -> Result<[RecordBatch; 2], ArrowError> {
+        let metadata: HashMap<_, _> = self.notes(&table).into_iter().map(|note| (note, String::new())).collect();
+        let errors = self.error_table(&Vec::from_iter(self.errors(&table)))?;
+        let schema = Schema::new_with_metadata(errors.schema().fields().clone(), metadata);
         let rows = array(&DataType::Struct(self.schema.fields().clone()), table.rows)?;
         let values = RecordBatch::try_new(self.schema.clone(), rows.as_struct().columns().to_vec())?;
+        Ok([values, errors.with_schema(Arc::new(schema))?])
+    }
+
+    /// As `FieldAnswer` of the stub, for a table of one row.
+    pub(crate) fn to_python<'py>(&self, py: Python<'py>, table: &Table) -> PyResult<Bound<'py, PyTuple>> {
+        let errors = Vec::from_iter(self.errors(table).map(|error| (error.kind, &error.message)));
+        (values::members(py, self.schema.fields(), &table.rows, 0)?, errors, self.notes(table)).into_pyobject(py)
+    }
+
+    /// Only a survey keeps the details among its errors.
+    fn errors<'t>(&self, table: &'t Table) -> impl Iterator<Item = &'t FieldError> {
+        table.errors.iter().filter(|error| error.kind != "detail" || self.fields.survey.is_some())
+    }
+
+    /// `kind:field` for each misreading. For each detail: `detail`, the field, its name and an example, separated by NUL.
+    fn notes(&self, table: &Table) -> Vec<String> {
         let misreadings = table.misreadings.iter().map(|(field, misreading)| {
             let kind = match misreading {
                 Misreading::MergedGroup => "merged_group",
@@ -142,24 +163,21 @@ impl FieldReader {
                 Misreading::Unread => "unread",
                 Misreading::FoundNull => "found_null",
             };
-            (format!("{kind}:{}", self.fields.fields()[*field].name), String::new())
+            format!("{kind}:{}", self.fields.fields()[*field].name)
         });
-        let (mut metadata, mut seen): (HashMap<_, _>, _) = (misreadings.collect(), HashSet::new());
+        let (mut notes, mut seen) = (Vec::from_iter(misreadings), HashSet::new());
         for FieldError { field, kind, message, value, .. } in &table.errors {
             if *kind == "detail" && seen.insert((field, message)) {
                 let key = [*kind, &self.fields.fields()[*field].name, message, value.as_deref().unwrap_or_default()];
-                metadata.insert(key.join("\0"), String::new());
+                notes.push(key.join("\0"));
             }
         }
-        table.errors.retain(|error| error.kind != "detail" || self.fields.survey.is_some());
-        let errors = self.error_table(&table.errors)?;
-        let schema = Schema::new_with_metadata(errors.schema().fields().clone(), metadata);
-        Ok([values, errors.with_schema(Arc::new(schema))?])
+        notes
     }
 
-    fn error_table<'a>(&'a self, errors: &'a [FieldError]) -> Result<RecordBatch, ArrowError> {
+    fn error_table<'a>(&'a self, errors: &[&'a FieldError]) -> Result<RecordBatch, ArrowError> {
         let texts = |text: &dyn Fn(&'a FieldError) -> Option<&'a str>| -> ArrayRef {
-            Arc::new(errors.iter().map(text).collect::<StringArray>())
+            Arc::new(errors.iter().copied().map(text).collect::<StringArray>())
         };
         let documents: ArrayRef = Arc::new(UInt32Array::from_iter_values(errors.iter().map(|error| error.row as u32)));
         RecordBatch::try_from_iter_with_nullable([

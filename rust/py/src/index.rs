@@ -1,5 +1,6 @@
 //! `Index`: a population of subscriptions and its matchers.
 
+mod answer;
 mod batch;
 pub(crate) mod conversion_errors;
 mod explanations;
@@ -544,6 +545,25 @@ impl Index {
     ) -> PyResult<Named<'py>> {
         let matcher = Matcher::named(matcher)?;
         Ok(work(py, || self.answers(&view.0, &payload, stream, arrival_us, Some(matcher), sharing))?.named(py))
+    }
+
+    #[allow(clippy::too_many_arguments)] // they are Python's
+    fn answer<'py>(
+        &self,
+        py: Python<'py>,
+        payload: Payload,
+        stream: Option<&str>,
+        arrival_us: Option<i64>,
+        matcher: &str,
+        hits: bool,
+        fields: Option<&FieldReader>,
+        view: &View,
+        sharing: u64,
+    ) -> PyResult<Bound<'py, PyTuple>> {
+        let matcher = Matcher::named(matcher)?;
+        let also = Also { routing: None, fields, checker: None, joins: None, hits };
+        let input = payload.input(stream, arrival_us);
+        work(py, || Ok(self.answer_one(&view.0, input, matcher, sharing, also).0))?.into_python(py, fields)
     }
 
     #[pyo3(signature = (payload, stream=None, matcher="inverted", node_limit=1000, arrival_us=None))]

@@ -7,16 +7,18 @@ pub(crate) mod time;
 mod with_filters;
 
 use self::declared_times::{DeclaredTime, timestamp_paths};
-use self::output::named_warnings;
+use self::output::{named_warnings, outcome_rows};
 pub(crate) use self::output::{outcome_dict, outcome_tables};
 use self::with_filters::Matching;
 use crate::arrivals::{self, Arrivals, Undated};
 use crate::arrow::{Batches, Chunks, Row, rows, strings};
 use crate::errors::{Failed, Fields, arrow_error, malformed, work};
-use crate::index::{Index, View};
+use crate::fields::FieldReader;
+use crate::index::{Also, Index, View};
 use crate::joins_explained::tables;
+use crate::matchers::Matcher;
 use crate::matches::ErrorTable;
-use crate::settings::AllLimits;
+use crate::settings::{AllLimits, Payload};
 use crate::time_zones::TimeZone;
 use crate::trees::{self, Trees};
 use arrow_array::builder::LargeBinaryBuilder;
@@ -28,7 +30,7 @@ use arrow_schema::{ArrowError, DataType};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::{PyBytes, PyDict, PyMapping};
+use pyo3::types::{PyBytes, PyDict, PyMapping, PyTuple};
 use sardonyx_core::subscriptions;
 use sardonyx_index::bytes::Read;
 use sardonyx_join::Population;
@@ -36,7 +38,7 @@ use sardonyx_join::engine::firing::FiringScope;
 use sardonyx_join::engine::outcome::{Outcome, Refusal};
 use sardonyx_join::engine::publish::{ExtractedDocument, OutputOptions};
 use sardonyx_join::engine::saved::witnesses::{decode_document, encode_witnesses};
-use sardonyx_join::engine::session::{BatchOptions, ExtractionError, InputDocument, Session};
+use sardonyx_join::engine::session::{BatchOptions, ExtractedBatch, ExtractionError, InputDocument, Session};
 use sardonyx_join::plan::budget::ExceededLimit;
 use sardonyx_join::state::results::failure::FailureReason;
 use sardonyx_join::state::settings::Settings;
@@ -81,6 +83,10 @@ impl From<&FailureReason> for Fields {
 #[derive(Debug)]
 pub(crate) struct JoinState {
     pub(crate) session: Session,
+}
+
+fn time_form(number: u8) -> PyResult<TimeForm> {
+    TimeForm::numbered(number).map_err(|error| PyValueError::new_err(error.to_string()))
 }
 
 /// The columns of published documents.
@@ -160,7 +166,7 @@ impl Columns {
                 .as_primitive_opt::<UInt8Type>()
                 .ok_or_else(|| PyTypeError::new_err("time_forms must be uint8"))?;
             for number in numbers.values() {
-                self.forms.push(TimeForm::numbered(*number).map_err(|error| PyValueError::new_err(error.to_string()))?);
+                self.forms.push(time_form(*number)?);
             }
         }
         Ok(self)
@@ -303,6 +309,44 @@ impl JoinState {
         Ok(dict)
     }
 
+    /// As `publish` with `matching`, for one document: scalars in, and tuples out.
+    #[allow(clippy::too_many_arguments)] // they are Python's
+    fn publish_one<'py>(
+        &self,
+        py: Python<'py>,
+        index: &Index,
+        payload: Payload,
+        stream: Option<&str>,
+        now_us: i64,
+        matcher: &str,
+        hits: bool,
+        fields: Option<&FieldReader>,
+        document_id: Option<&str>,
+        place: u64,
+        timing: (Option<i64>, u8, bool, i64),
+    ) -> PyResult<(Bound<'py, PyTuple>, Option<Bound<'py, PyTuple>>)> {
+        let (time, form, is_undated, arrival) = timing;
+        let (matcher, form, input) = (Matcher::named(matcher)?, time_form(form)?, payload.input(stream, Some(now_us)));
+        let given =
+            document_id.map(|id| InputDocument { number: 0, input, id, time, form, is_undated, arrival, place });
+        let also = Also { routing: None, fields, checker: None, joins: Some(&self.session), hits };
+        let take_apart = |view: &subscriptions::View| {
+            let (answer, extract) = index.answer_one(view, input, matcher, 1, also);
+            let mut taken = ExtractedBatch::default();
+            if let Some((given, extract)) = given.as_ref().zip(extract) {
+                taken.add(&view.joins, given, Ok(extract));
+            }
+            (taken.documents, (answer, taken.unreadable))
+        };
+        let output = OutputOptions { counts_only: false, output_bytes: index.output_bytes() };
+        let how = BatchOptions { together: true, output };
+        let (view, (answer, unreadable), outcome) =
+            work(py, || Ok(self.session.publish(|| index.subscriptions().view(), take_apart, how)))?;
+        let mut errors = ErrorTable::default();
+        add_unreadable(unreadable, &mut errors);
+        Ok((answer.into_python(py, fields)?, outcome_rows(py, &outcome, errors, view)?))
+    }
+
     /// Publishes documents and only counts what they join with.
     #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, together=false, threads=1))]
     #[allow(clippy::too_many_arguments)] // they are Python's
@@ -423,10 +467,26 @@ impl JoinState {
         limit: Option<usize>,
         stream_sets: Option<Vec<u64>>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let (held, only) = (held.unwrap_or_default(), stream_sets.map(time::sorted));
-        let reach =
-            FiringScope::Advance { time: time_us, held: &held, only: only.as_deref(), is_by_clock: only.is_some() };
-        self.advanced(py, index, reach, now_us, limit.unwrap_or(usize::MAX))
+        let (view, tables) = work(py, || {
+            let (view, outcome) = self.advanced(index, time_us, now_us, &held.unwrap_or_default(), limit, stream_sets);
+            Ok((view, outcome_tables(outcome, ErrorTable::default())?))
+        })?;
+        let dict = outcome_dict(py, tables)?;
+        dict.set_item("view", View(view))?;
+        Ok(dict)
+    }
+
+    /// As `advance`, with the answer in tuples.
+    fn advance_rows<'py>(
+        &self,
+        py: Python<'py>,
+        index: &Index,
+        time_us: i64,
+        now_us: i64,
+        stream_sets: Option<Vec<u64>>,
+    ) -> PyResult<Option<Bound<'py, PyTuple>>> {
+        let (view, outcome) = work(py, || Ok(self.advanced(index, time_us, now_us, &[], None, stream_sets)))?;
+        outcome_rows(py, &outcome, ErrorTable::default(), view)
     }
 
     /// Replaces the progress of the inputs that are not caught up; returns whether that is a change.

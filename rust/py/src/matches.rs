@@ -1,9 +1,8 @@
 //! The answers of a batch as Arrow, without a Python object per match.
 
 use crate::errors::Fields;
-use arrow_array::builder::{StringBuilder, UInt32Builder, UInt64Builder};
 use arrow_array::types::UInt32Type;
-use arrow_array::{Array, ArrayRef, DictionaryArray, RecordBatch, StringArray, UInt32Array};
+use arrow_array::{Array, ArrayRef, DictionaryArray, RecordBatch, StringArray, UInt32Array, UInt64Array};
 use arrow_buffer::{Buffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::{ArrowError, DataType, Field, Schema};
 use sardonyx_index::matcher::Matches;
@@ -184,39 +183,48 @@ fn dictionary(keys: Vec<u32>, ids: StringArray) -> DictionaryArray<UInt32Type> {
     unsafe { DictionaryArray::new_unchecked(UInt32Array::from(keys), Arc::new(ids)) }
 }
 
+/// The fields of a `DeadLetter`: kind, message, document id, subscription id, line, column and offset.
+pub(crate) type Letter = (String, String, Option<String>, Option<String>, Option<u64>, Option<u64>, Option<u64>);
+
 /// Collects what could not be processed.
 #[derive(Default)]
 pub(crate) struct ErrorTable {
-    documents: UInt32Builder,
-    subscriptions: StringBuilder,
-    kinds: StringBuilder,
-    messages: StringBuilder,
-    positions: [UInt64Builder; 3],
+    /// The document, the subscription and the error.
+    rows: Vec<(u32, Option<String>, Fields)>,
 }
 
 impl ErrorTable {
     /// Adds an error of a document, or of one subscription on it.
     pub(crate) fn add(&mut self, document: u32, subscription: Option<&str>, fields: &Fields) {
-        self.documents.append_value(document);
-        self.subscriptions.append_option(subscription);
-        self.kinds.append_value(&fields.kind);
-        self.messages.append_value(&fields.message);
-        for (builder, value) in self.positions.iter_mut().zip([fields.line, fields.column, fields.offset]) {
-            builder.append_option(value);
-        }
+        self.rows.push((document, subscription.map(str::to_owned), fields.clone()));
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
     }
 
     /// The record batch.
-    pub(crate) fn finish(mut self) -> Result<RecordBatch, ArrowError> {
+    pub(crate) fn finish(self) -> Result<RecordBatch, ArrowError> {
+        let errors = || self.rows.iter().map(|(_, _, fields)| fields);
+        let subscriptions: StringArray = self.rows.iter().map(|(_, id, _)| id.as_deref()).collect();
         let columns: Vec<(&str, ArrayRef, bool)> = vec![
-            ("document", Arc::new(self.documents.finish()), false),
-            ("subscription_id", Arc::new(self.subscriptions.finish()), true),
-            ("kind", Arc::new(self.kinds.finish()), false),
-            ("message", Arc::new(self.messages.finish()), false),
-            ("line", Arc::new(self.positions[0].finish()), true),
-            ("column", Arc::new(self.positions[1].finish()), true),
-            ("offset", Arc::new(self.positions[2].finish()), true),
+            ("document", Arc::new(UInt32Array::from_iter_values(self.rows.iter().map(|row| row.0))), false),
+            ("subscription_id", Arc::new(subscriptions), true),
+            ("kind", Arc::new(StringArray::from_iter_values(errors().map(|error| &error.kind))), false),
+            ("message", Arc::new(StringArray::from_iter_values(errors().map(|error| &error.message))), false),
+            ("line", Arc::new(errors().map(|error| error.line).collect::<UInt64Array>()), true),
+            ("column", Arc::new(errors().map(|error| error.column).collect::<UInt64Array>()), true),
+            ("offset", Arc::new(errors().map(|error| error.offset).collect::<UInt64Array>()), true),
         ];
         RecordBatch::try_from_iter_with_nullable(columns)
+    }
+
+    /// The errors for Python objects, each with the next of the `document_ids`.
+    pub(crate) fn letters<'a>(self, document_ids: impl Iterator<Item = Option<&'a str>>) -> Vec<Letter> {
+        let letters = self.rows.into_iter().zip(document_ids).map(|((_, subscription_id, error), document_id)| {
+            let Fields { kind, message, line, column, offset } = error;
+            (kind, message, document_id.map(str::to_owned), subscription_id, line, column, offset)
+        });
+        letters.collect()
     }
 }

@@ -5,6 +5,7 @@ use crate::trees::Tree;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyMapping, PyString};
 use sardonyx_document::{Content, Doctype, Document, Limits, Parsed, Parser, Source};
+use sardonyx_index::matcher::DocumentInput;
 use sardonyx_index::schema::{ElementGraph, Schema};
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_xpush::{Settings as XPushSettings, SiblingOrder};
@@ -188,6 +189,12 @@ impl Payload {
         };
         document.set_now(crate::arrivals::clock());
         Ok(document)
+    }
+
+    /// As a document of a batch; without an `arrival` it arrives now.
+    pub(crate) fn input<'a>(&'a self, stream: Option<&'a str>, arrival: Option<i64>) -> DocumentInput<'a> {
+        let now = crate::arrivals::or_clock(arrival);
+        DocumentInput { content: self.content(), parsed: self.parsed.as_deref(), stream, now }
     }
 
     /// Its bytes or text.

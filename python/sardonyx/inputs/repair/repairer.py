@@ -123,8 +123,11 @@ class Repairer:
 
     def advise(self, error: DocumentError, payload: bytes | str | None) -> None:
         """Add the `advice` to an exception."""
-        if not self.is_on and error.kind in _FAULTS and is_repairable(error.message):
-            error.message += advice(payload)
+        error.message += self.advice_for(error, payload)
+
+    def advice_for(self, error: DocumentError | DeadLetter, payload: bytes | str | None) -> str:
+        """The `advice` for an error of a whole document, or empty."""
+        return advice(payload) if not self.is_on and error.kind in _FAULTS and is_repairable(error.message) else ""
 
     def advised(self, tables: Sequence[Any], *columns: pa.Array | None) -> Sequence[Any]:
         """The core's results, with the `advice` in their errors. Each payload is in one of the `columns`."""

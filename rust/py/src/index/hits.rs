@@ -38,6 +38,31 @@ pub(super) struct DocumentHits {
     pub(super) bytes: u64,
 }
 
+/// The fields of Python's `Hit`: term, node, count, passage, start and end.
+pub(super) type HitRow<'h> = (&'h str, Option<&'h str>, i32, &'h str, i32, i32);
+
+impl DocumentHits {
+    fn row(&self, number: u32) -> HitRow<'_> {
+        let Hit { term, node, spans, passage, .. } = &self.hits[number as usize];
+        let [start, end] = [passage.span.start, passage.span.end].map(|at| passage.text[..at].chars().count() as i32);
+        (term, node.map(|node| &*self.paths[&node]), spans.len() as i32, &passage.text, start, end)
+    }
+
+    /// The distinct hits, and for each match the places of its own among them.
+    pub(super) fn rows(&self) -> (Vec<HitRow<'_>>, Vec<Vec<usize>>) {
+        let (mut rows, mut known) = (Vec::new(), vec![None; self.hits.len()]);
+        let mut places = self.numbers.iter().map(|number| {
+            *known[*number as usize].get_or_insert_with(|| {
+                rows.push(self.row(*number));
+                rows.len() - 1
+            })
+        });
+        let own = |count: &Option<u32>| places.by_ref().take(count.unwrap_or(0) as usize).collect();
+        let by_match = self.counts.iter().map(own).collect();
+        (rows, by_match)
+    }
+}
+
 /// Finds the hits of one match after the other, within the limits of one document.
 struct Collector<'p> {
     finder: HitFinder<'p>,
@@ -173,19 +198,17 @@ impl HitColumn {
     /// Adds the hits of the next document that has been matched.
     pub(super) fn add(&mut self, found: DocumentHits) {
         let mut known = vec![None; found.hits.len()];
-        for number in found.numbers {
-            let Hit { term, node, spans, passage, .. } = &found.hits[number as usize];
-            let (key, numbers) = *known[number as usize].get_or_insert_with(|| {
+        for number in &found.numbers {
+            let (key, has_node, numbers) = *known[*number as usize].get_or_insert_with(|| {
+                let (term, node, count, passage, start, end) = found.row(*number);
                 self.terms.append_value(term);
-                self.nodes.append_value(node.map_or("", |node| &found.paths[&node]));
-                self.passages.append_value(&passage.text);
+                self.nodes.append_value(node.unwrap_or_default());
+                self.passages.append_value(passage);
                 self.distinct += 1;
-                let [start, end] =
-                    [passage.span.start, passage.span.end].map(|at| passage.text[..at].chars().count() as i32);
-                (self.distinct - 1, [spans.len() as i32, start, end])
+                (self.distinct - 1, node.is_some(), [count, start, end])
             });
             self.keys.push(key);
-            self.node_keys.append_option(node.map(|_| key));
+            self.node_keys.append_option(has_node.then_some(key));
             self.numbers.iter_mut().zip(numbers).for_each(|(column, number)| column.append_value(number));
         }
         self.counts.extend(found.counts);

@@ -17,7 +17,7 @@ use pyo3::types::PyString;
 use sardonyx_core::conversion_errors::{self, Findings};
 use sardonyx_core::fields::{Batch, Place};
 use sardonyx_core::subscriptions::{DerivedFilters, View};
-use sardonyx_document::{Document, Locator, Parsed, Source};
+use sardonyx_document::{Document, DocumentError, Locator, Parsed, Source};
 use sardonyx_index::Snapshot;
 use sardonyx_index::budget::Budget;
 use sardonyx_index::matcher::{DocumentInput, Failure, Matches, SizeLimit, process_documents, process_first_documents};
@@ -27,13 +27,14 @@ use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_transform::Transformer as _;
 use sardonyx_transform::error::TransformError;
 use sardonyx_transform::transformer::Transformed;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// What one document satisfies. Many subscriptions may share a result.
 #[derive(Default)]
 pub(super) struct Answers {
     /// Results as XML texts.
-    texts: Vec<String>,
+    pub(super) texts: Vec<String>,
     /// Subscription ids; those of transformations with the number of their text.
     pub(super) ids: Vec<(String, Option<usize>)>,
 }
@@ -42,6 +43,26 @@ pub(super) struct Answers {
 pub(super) type Named<'py> = Vec<(String, Option<Bound<'py, PyString>>)>;
 
 impl Answers {
+    pub(super) fn add_matches(&mut self, snapshot: &Snapshot, matches: &Matches) {
+        let id = |(segment, number): (u32, u32)| snapshot.segments[segment as usize].segment.ids().get(number);
+        self.ids.extend(matches.iter().map(|found| (id(found).to_owned(), None)));
+    }
+
+    /// `by_segment` has an entry for each segment of the `snapshot`.
+    pub(super) fn add_results(
+        &mut self,
+        snapshot: &sardonyx_transform::Snapshot,
+        stream: Option<&str>,
+        by_segment: Vec<Transformed>,
+    ) {
+        for (part, transformed) in snapshot.segments.iter().zip(by_segment) {
+            let first = self.texts.len();
+            let named = |(id, at): (u32, usize)| (part.segment.subscription(id).id.to_string(), Some(first + at));
+            self.ids.extend(transformed.recipients(part, stream).map(named));
+            self.texts.extend(transformed.results.into_iter().map(|result| result.text));
+        }
+    }
+
     /// For Python, each text once.
     pub(super) fn named(self, py: Python<'_>) -> Named<'_> {
         let texts: Vec<_> = self.texts.iter().map(|text| PyString::new(py, text)).collect();
@@ -64,17 +85,44 @@ pub(crate) struct Also<'a> {
     pub(crate) hits: bool,
 }
 
-/// What is found out about a document of a batch: matches, results of transformations, the targets that want it, its
-/// fields, what joins need of it, its unreadable values, and its hits.
-type Found = (
-    Matches,
-    Vec<Transformed>,
-    Option<Matches>,
-    Option<Place>,
-    Option<Extraction>,
-    Option<Box<Findings>>,
-    Option<Box<DocumentHits>>,
-);
+/// What is found out about a document.
+pub(super) struct Found {
+    pub(super) matches: Matches,
+    /// The results of the transformations of each segment.
+    pub(super) transformed: Vec<Transformed>,
+    /// A filter of each target that wants it.
+    wanted: Option<Matches>,
+    /// Where its fields are.
+    pub(super) place: Option<Place>,
+    /// What joins need of it.
+    pub(super) extract: Option<Extraction>,
+    /// Its unreadable values.
+    findings: Option<Box<Findings>>,
+    pub(super) hits: Option<Box<DocumentHits>>,
+}
+
+impl Found {
+    /// Adds the subscriptions that have failed on the document.
+    pub(super) fn add_errors(&self, number: u32, view: &View, stream: Option<&str>, errors: &mut ErrorTable) {
+        if let Some((id, fields)) = self.hits.as_ref().and_then(|hits| hits.failure.as_ref()) {
+            errors.add(number, Some(id), fields);
+        }
+        for (part, transformed) in view.transformations.segments.iter().zip(&self.transformed) {
+            for (subscriber, error) in transformed.failed(part, stream) {
+                errors.add(number, Some(&subscriber.id), &error.clone().into());
+            }
+        }
+        add_failures(number, &self.matches, &view.filters, errors);
+    }
+}
+
+/// What is found out about some documents.
+pub(super) struct Examined<'a> {
+    pub(super) outcomes: Vec<Result<Found, DocumentError>>,
+    /// The filters of targets that were asked.
+    targets: Option<Arc<Snapshot>>,
+    pub(super) fields: Option<Batch<'a>>,
+}
 
 /// The tables of a batch, how many rows they cover, what joins need of each readable document, with its row, and the
 /// documents with unreadable values.
@@ -139,10 +187,7 @@ impl Index {
             let matches =
                 matcher.map(|matcher| self.match_one(&view.filters, document, stream, matcher, sharing)).transpose()?;
             let mut answers = self.transform_one(&view.transformations, document, stream, sharing)?;
-            for (segment, number) in matches.iter().flat_map(Matches::iter) {
-                let ids = view.filters.segments[segment as usize].segment.ids();
-                answers.ids.push((ids.get(number).to_owned(), None));
-            }
+            matches.iter().for_each(|matches| answers.add_matches(&view.filters, matches));
             answers.ids.sort_unstable();
             Ok(answers)
         })
@@ -160,18 +205,15 @@ impl Index {
         let mut workers = snapshot.workers();
         let transformed = snapshot.transform(&mut workers, document, self.transform_limits().shared_by(sharing));
         snapshot.give_back(workers);
-        let mut answers = Answers::default();
-        for (part, transformed) in snapshot.segments.iter().zip(transformed) {
+        for (part, transformed) in snapshot.segments.iter().zip(&transformed) {
             if let Some((subscriber, error)) = transformed.failed(part, stream).next() {
                 let mut fields = Fields::from(error.clone());
                 fields.message = format!("subscription {:?}: {}", subscriber.id, fields.message);
                 return Err(Failed::Core(fields));
             }
-            let first = answers.texts.len();
-            let named = |(id, at): (u32, usize)| (part.segment.subscription(id).id.to_string(), Some(first + at));
-            answers.ids.extend(transformed.recipients(part, stream).map(named));
-            answers.texts.extend(transformed.results.into_iter().map(|result| result.text));
         }
+        let mut answers = Answers::default();
+        answers.add_results(snapshot, stream, transformed);
         Ok(answers)
     }
 
@@ -281,24 +323,24 @@ impl Index {
         Ok((table.finish(threads).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?, kept))
     }
 
-    /// The tables of matches, errors and targets, and how many rows they cover: all, unless `size_limit` is reached.
+    /// Parses each document once and asks everything of its tree. With `size_limit`, it may stop after the first ones.
     #[allow(clippy::too_many_arguments)] // they are Python's
-    pub(crate) fn match_inputs(
+    pub(super) fn examine<'a>(
         &self,
         view: &View,
-        rows: &[Row<'_>],
+        documents: &[DocumentInput<'_>],
         threads: usize,
         matcher: Matcher,
         sharing: u64,
-        Also { routing, fields: field_reader, checker, joins, hits: has_hits }: Also<'_>,
+        Also { routing, fields: field_reader, checker, joins, hits: has_hits }: Also<'a>,
         size_limit: Option<&SizeLimit>,
-    ) -> Result<Matched, Failed> {
+    ) -> Examined<'a> {
         let limits = self.transform_limits().shared_by(sharing);
         let (snapshot, transformations) = (&*view.filters, &*view.transformations);
         let routes = routing.map(|index| (&index.matchers.routing, index.subscriptions.view().filters));
-        let (present, fields) = (present(rows), field_reader.map(|reader| Batch::new(&reader.fields)));
+        let fields = field_reader.map(|reader| Batch::new(&reader.fields));
         let outcomes = process_first_documents(
-            &present,
+            documents,
             &self.limits.document,
             threads,
             size_limit,
@@ -338,7 +380,7 @@ impl Index {
                     .zip(joiner.as_mut())
                     .map(|(session, own)| session.extract(&view.joins, own, document, stream));
                 let findings = checker.and_then(|checker| checker.find(checking, document, stream));
-                (matches, transformed, wanted, place, extract, findings, hits)
+                Found { matches, transformed, wanted, place, extract, findings, hits }
             },
             |(worker, transformers, router, reader, joiner, ..)| {
                 if let Some(own) = joiner {
@@ -354,12 +396,31 @@ impl Index {
                 transformations.give_back(transformers);
             },
         );
-        let mut results = ResultTable::default();
         self.documents.fetch_add(outcomes.len() as u64, Ordering::Relaxed);
+        Examined { outcomes, targets: routes.map(|(_, snapshot)| snapshot), fields }
+    }
+
+    /// The tables of matches, errors and targets, and how many rows they cover: all, unless `size_limit` is reached.
+    #[allow(clippy::too_many_arguments)] // they are Python's
+    pub(crate) fn match_inputs(
+        &self,
+        view: &View,
+        rows: &[Row<'_>],
+        threads: usize,
+        matcher: Matcher,
+        sharing: u64,
+        also: Also<'_>,
+        size_limit: Option<&SizeLimit>,
+    ) -> Result<Matched, Failed> {
+        let Also { fields: field_reader, joins, hits: has_hits, .. } = also;
+        let (snapshot, transformations) = (&*view.filters, &*view.transformations);
+        let Examined { outcomes, targets, fields } =
+            self.examine(view, &present(rows), threads, matcher, sharing, also, size_limit);
+        let mut results = ResultTable::default();
         let mut present_rows = rows.iter().enumerate().filter(|(_, row)| matches!(row, Row::Present(_)));
         let rows = present_rows.nth(outcomes.len()).map_or(rows, |(first_left, _)| &rows[..first_left]);
         let mut table = MatchTable::new(snapshot);
-        let mut wanted_by = routes.as_ref().map(|(_, snapshot)| MatchTable::new(snapshot));
+        let mut wanted_by = targets.as_deref().map(MatchTable::new);
         let mut places = vec![None; field_reader.map_or(0, |_| rows.len())];
         let mut unreadable = Vec::new();
         let mut hit_column = has_hits.then(HitColumn::default);
@@ -380,9 +441,10 @@ impl Index {
                 }
             };
             match outcome {
-                Some(Ok((matches, transformed, wanted, place, extract, findings, hits))) => {
+                Some(Ok(found)) => {
+                    found.add_errors(number, view, stream, &mut errors);
+                    let Found { matches, transformed, wanted, place, extract, findings, hits } = found;
                     if let Some((column, hits)) = hit_column.as_mut().zip(hits) {
-                        hits.failure.iter().for_each(|(id, fields)| errors.add(number, Some(id), fields));
                         column.add(*hits);
                     }
                     unreadable.extend(findings.map(|findings| reported(number as usize, *findings)));
@@ -393,13 +455,7 @@ impl Index {
                     if let Some((table, wanted)) = wanted_by.as_mut().zip(wanted) {
                         table.add(number, wanted.with_failures());
                     }
-                    for (part, transformed) in transformations.segments.iter().zip(&transformed) {
-                        for (subscriber, error) in transformed.failed(part, stream) {
-                            errors.add(number, Some(&subscriber.id), &error.clone().into());
-                        }
-                    }
                     results.add(number, transformations, stream, transformed);
-                    add_failures(number, &matches, snapshot, &mut errors);
                     table.add(number, matches);
                 }
                 Some(Err(error)) => errors.add(number, None, &error.into()),

@@ -1,7 +1,9 @@
-//! What joins have found, as Arrow tables.
+//! What joins have found, as Arrow tables, or as tuples for a call that wants Python objects.
 
 use super::add_errors;
+use crate::arrivals::to_datetime;
 use crate::errors::{Failed, arrow_error};
+use crate::index::View;
 use crate::matches::ErrorTable;
 use arrow_array::builder::{Int64Builder, LargeStringBuilder, ListBuilder, StringBuilder, UInt32Builder};
 use arrow_array::types::UInt32Type;
@@ -11,7 +13,8 @@ use arrow_schema::ArrowError;
 use foldhash::fast::FixedState;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::PyDict;
+use pyo3::types::{PyDict, PyList, PyString, PyTuple};
+use sardonyx_core::subscriptions;
 use sardonyx_join::engine::outcome::{Outcome, Warning};
 use sardonyx_join::state::results::notification::{Notification, NotificationContent, NotificationKind, hexadecimal};
 use sardonyx_join::state::results::query_result::Uncertainty;
@@ -35,13 +38,71 @@ pub(crate) fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result
     Ok(Tables { batches, repetitions: outcome.repetitions, warnings: outcome.warnings })
 }
 
-/// Errors that end with the refusals and failures of an outcome, and a column with the document ids of their timers.
-fn error_table(outcome: &Outcome, errors: ErrorTable) -> Result<RecordBatch, ArrowError> {
-    let table = errors.finish()?;
-    let others = std::iter::repeat_n(None, table.num_rows() - outcome.refused.len() - outcome.failures.len());
+/// For errors that end with the refusals and failures of an outcome: the document ids of their timers.
+fn timer_documents<'o>(outcome: &'o Outcome, errors: usize) -> impl Iterator<Item = Option<&'o str>> {
+    let others = std::iter::repeat_n(None, errors - outcome.refused.len() - outcome.failures.len());
     let of_refusals = outcome.refused.iter().map(|refused| refused.document_id.as_deref());
     let of_failures = outcome.failures.iter().map(|failure| failure.document_id.as_deref());
-    let ids: StringArray = others.chain(of_refusals).chain(of_failures).map(|id| id.map(given_id)).collect();
+    others.chain(of_refusals).chain(of_failures).map(|id| id.map(given_id))
+}
+
+/// The due time of an absence or a total.
+fn due_time(content: &NotificationContent) -> Option<i64> {
+    (content.kind != NotificationKind::Match).then_some(content.time)
+}
+
+/// For each derived document a number, which is equal for those that share a budget.
+fn budgets(outcome: &Outcome) -> impl Iterator<Item = u32> {
+    outcome.derived.iter().scan(0, |budget, (_, derived)| {
+        *budget += u32::from(derived.is_first);
+        Some(*budget)
+    })
+}
+
+/// As `JoinRows` of the stub, or `None` if there is nothing to report.
+pub(super) fn outcome_rows<'py>(
+    py: Python<'py>,
+    outcome: &Outcome,
+    mut errors: ErrorTable,
+    view: subscriptions::View,
+) -> PyResult<Option<Bound<'py, PyTuple>>> {
+    add_errors(outcome, &mut errors);
+    let Outcome { notifications, derived, warnings, repetitions, .. } = outcome;
+    if notifications.is_empty() && derived.is_empty() && errors.len() == 0 && warnings.is_empty() && *repetitions == 0 {
+        return Ok(None);
+    }
+    // A text that several notifications share becomes one string.
+    let mut texts: HashMap<*const u8, Bound<'py, PyString>, FixedState> = HashMap::default();
+    let rows = PyList::empty(py);
+    for (_, Notification { subscription_id, notification_id, uncertainty, content }) in notifications {
+        let documents = PyTuple::new(py, content.documents.iter().map(|id| given_id(id)))?;
+        let shared = |text: &str| texts.entry(text.as_ptr()).or_insert_with(|| PyString::new(py, text)).clone();
+        rows.append((
+            documents.get_item(documents.len() - 1)?,
+            &**subscription_id,
+            hexadecimal(notification_id).as_str(),
+            content.result.as_deref().map(shared),
+            documents,
+            content.kind.name(),
+            due_time(content).map(|time| to_datetime(py, time, true)).transpose()?,
+            PyTuple::new(py, content.key.iter().map(Option::as_deref))?,
+            uncertainty.map(Uncertainty::name),
+            (),
+        ))?;
+    }
+    let derived = derived.iter().zip(budgets(outcome));
+    let derived = derived.map(|((number, own), budget)| (number, &*own.stream, &own.id, own.time, &*own.text, budget));
+    let count = errors.len();
+    let letters = errors.letters(timer_documents(outcome, count));
+    (rows, Vec::from_iter(derived), letters, repetitions, named_warnings(warnings), View(view))
+        .into_pyobject(py)
+        .map(Some)
+}
+
+/// The errors, and a column with the [`timer_documents`].
+fn error_table(outcome: &Outcome, errors: ErrorTable) -> Result<RecordBatch, ArrowError> {
+    let table = errors.finish()?;
+    let ids: StringArray = timer_documents(outcome, table.num_rows()).collect();
     let fields = table.schema_ref().fields().iter().zip(table.columns());
     let columns = fields.map(|(field, column)| (field.name().as_str(), column.clone(), field.is_nullable()));
     RecordBatch::try_from_iter_with_nullable(columns.chain([("document_id", Arc::new(ids) as ArrayRef, true)]))
@@ -95,8 +156,7 @@ fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
     let documents = UInt32Array::from_iter_values(outcome.notifications.iter().map(|(number, _)| *number));
     let times = Int64Array::from_iter_values(contents().map(|content| content.time));
     let kinds = StringArray::from_iter_values(contents().map(|content| content.kind.name()));
-    let due: Int64Array =
-        contents().map(|content| (content.kind != NotificationKind::Match).then_some(content.time)).collect();
+    let due: Int64Array = contents().map(due_time).collect();
     let mut keys = ListBuilder::with_capacity(StringBuilder::with_capacity(0, 0), count);
     for NotificationContent { kind, key, .. } in contents() {
         let has_key = *kind != NotificationKind::Match || !key.is_empty();
@@ -146,10 +206,7 @@ fn derived_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
     let mut ids = StringBuilder::new();
     let mut texts = LargeStringBuilder::new();
     let mut times = Int64Builder::new();
-    let (mut budgets, mut budget) = (UInt32Builder::new(), 0);
     for (number, derived) in &outcome.derived {
-        budget += u32::from(derived.is_first);
-        budgets.append_value(budget);
         documents.append_value(*number);
         streams.append_value(&derived.stream);
         ids.append_value(&derived.id);
@@ -162,7 +219,7 @@ fn derived_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
         ("document_id", Arc::new(ids.finish()), false),
         ("timestamp_us", Arc::new(times.finish()), false),
         ("payload", Arc::new(texts.finish()), false),
-        ("budget", Arc::new(budgets.finish()), false),
+        ("budget", Arc::new(UInt32Array::from_iter_values(budgets(outcome))), false),
     ];
     RecordBatch::try_from_iter_with_nullable(columns)
 }

@@ -1,12 +1,12 @@
 //! Time without documents: the methods of a join state that fire deadlines and tell of them.
 
-use super::{JoinState, outcome_dict, outcome_tables};
+use super::JoinState;
 use crate::errors::work;
-use crate::index::{Index, View};
-use crate::matches::ErrorTable;
+use crate::index::Index;
 use pyo3::prelude::*;
-use pyo3::types::PyDict;
+use sardonyx_core::subscriptions;
 use sardonyx_join::engine::firing::{FiringScope, TimerRun};
+use sardonyx_join::engine::outcome::Outcome;
 use sardonyx_join::engine::publish::OutputOptions;
 use sardonyx_join::engine::session::StreamSetStatus;
 use sardonyx_join::state::revisions::given_id;
@@ -55,23 +55,21 @@ pub(super) fn sorted(mut ids: Vec<u64>) -> Vec<u64> {
 }
 
 impl JoinState {
-    pub(super) fn advanced<'py>(
+    /// Fires what is due; the arguments are those of `advance`. Needs no GIL.
+    pub(super) fn advanced(
         &self,
-        py: Python<'py>,
         index: &Index,
-        reach: FiringScope<'_>,
+        time: i64,
         now: i64,
-        limit: usize,
-    ) -> PyResult<Bound<'py, PyDict>> {
-        let wanted = OutputOptions { counts_only: false, output_bytes: index.output_bytes() };
-        let passing = TimerRun { scope: reach, number: 0, now, limit, output: wanted };
-        let (view, tables) = work(py, || {
-            let (view, outcome) = self.session.advance(|| index.subscriptions().view(), passing);
-            Ok((view, outcome_tables(outcome, ErrorTable::default())?))
-        })?;
-        let dict = outcome_dict(py, tables)?;
-        dict.set_item("view", View(view))?;
-        Ok(dict)
+        held: &[String],
+        limit: Option<usize>,
+        stream_sets: Option<Vec<u64>>,
+    ) -> (subscriptions::View, Outcome) {
+        let only = stream_sets.map(sorted);
+        let scope = FiringScope::Advance { time, held, only: only.as_deref(), is_by_clock: only.is_some() };
+        let output = OutputOptions { counts_only: false, output_bytes: index.output_bytes() };
+        let run = TimerRun { scope, number: 0, now, limit: limit.unwrap_or(usize::MAX), output };
+        self.session.advance(|| index.subscriptions().view(), run)
     }
 
     pub(super) fn pending_of(&self, py: Python<'_>, index: &Index, id: &str, limit: usize) -> PyResult<Pending> {
