@@ -57,23 +57,29 @@ class Singles:
     def publish(self, given: Document | DeadLetter, ids: NotificationIds, fields: Fields | None) -> PublishReport:
         """As `Broker.publish`."""
         if isinstance(given, DeadLetter):
-            return self._unreadable(given, fields)
+            return self._unreadable([given], fields)
         batches, engine, document = self._batches, self._engine, given
         is_joined = engine.has_joined or batches.joins(view := self._index.view())
-        if is_joined and engine.rebuilt:
-            return self._with_rebuilt(given, ids, fields)
-        if is_joined and self._repairer.is_on:
-            document = self._repairer.document(document)
-        if is_joined and document.modified is not None:
-            (document,) = self._file_times.dated([document])
+        letters: list[DeadLetter] = []
+        if is_joined:
+            if engine.rebuilt:
+                return self._with_rebuilt(given, ids, fields)
+            if self._repairer.is_on:
+                document = self._repairer.document(document)
+            if document.modified is not None:
+                (document,) = self._file_times.dated([document])
+            if not document.document_id.isascii():
+                letters = unnamed([document])
+            timing = batches.clock.checked_timing(batches.reception.timing(document), document.stream)
         try:
             payload, stream, name, now_us = payloads.single(document)
         except DocumentError as error:
-            return self._unreadable(DeadLetter.of(error), fields)
+            if batches.watch.is_waiting:
+                batches.watch.see_documents([document], has_matched=False)
+            return self._unreadable([DeadLetter.of(error), *letters], fields)
 
         reader = None if fields is None else fields._reader
         if is_joined:
-            timing = batches.clock.checked_timing(batches.reception.timing(document), stream)
             (place,) = (document.named_after and ids.places([document])) or (0,)
             now_us = time.time_ns() // 1000 if now_us is None else now_us
             answer, found = engine.join_one(
@@ -89,9 +95,8 @@ class Singles:
             batches.watch.see(payload, stream, has_matched=bool(subscription_ids or (found and found[0].notifications)))
 
         notifications = _notifications(answer, given, ids) if subscription_ids else []
-        letters = self._advised(letters_of(errors, name), payload) if errors else []
-        if is_joined and not document.document_id.isascii():
-            letters += unnamed([document])
+        if errors:
+            letters = self._advised(letters_of(errors, name), payload) + letters
         if found is not None:
             report = self._report(notifications, letters, 1, [found], ids)
         else:
@@ -150,9 +155,9 @@ class Singles:
             letters[0] = replace(first, message=first.message + advice)
         return letters
 
-    def _unreadable(self, letter: DeadLetter, fields: Fields | None) -> PublishReport:
+    def _unreadable(self, letters: list[DeadLetter], fields: Fields | None) -> PublishReport:
         values = None if fields is None else dict.fromkeys(fields.names)
-        return self._completed(PublishReport((), (letter,), 1, fields=values))
+        return self._completed(PublishReport((), tuple(letters), 1, fields=values))
 
     def _with_fields(
         self, report: PublishReport, fields: Fields, answer: _core.Answer, document_id: str | None

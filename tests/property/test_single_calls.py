@@ -24,14 +24,14 @@ SUBSCRIPTIONS = {
     "results": ("/result", "xpath"),
     "pair": ("/order[k->a] FOLLOWED BY{a = b, 20 s} /ship[k->b] PUBLISH shipped", "xscl"),
     "absence": ("/order[k->a] NOT FOLLOWED BY{a = b, 10 s} /ship[k->b] PUBLISH missing", "xscl"),
-    "next": ("/order[k->a] FOLLOWED BY{a = b, 30 s} NEXT /order[k->b]", "xscl"),
+    "next": ("/order[k->a] NEXT{a = b, 30 s} /order[k->b]", "xscl"),
     "cast": (
-        "/order[k->a][n->x] FOLLOWED BY{a = b, 20 s} /ship[k->b][n->y] WHERE xs:integer(x) < xs:integer(y)",
+        "/order[k->a][n->x] FOLLOWED BY{a = b WHERE xs:integer(x) lt xs:integer(y), 20 s} /ship[k->b][n->y]",
         "xscl",
     ),
     "total": ("/order[k->a] GROUP{a, 20 s} HAVING count() >= 2", "xscl"),
     "quiet": ("/ship[k->a] QUIET{a, 15 s}", "xscl"),
-    "chained": ("missing/result[.//k->a] FOLLOWED BY{a = b, 1 min} /ship[k->b]", "xscl"),
+    "chained": ("missing//k->a FOLLOWED BY{a = b, 1 min} /ship[k->b]", "xscl"),
 }
 FIELDS = Fields(
     {
@@ -85,7 +85,8 @@ def in_full(report):
 
 
 def sorted_rows(table):
-    return sorted(table.to_pylist(), key=repr)
+    """For the hits of a join, the tables have null and the objects have none."""
+    return sorted((row | {"hits": row.get("hits") or []} for row in table.to_pylist()), key=repr)
 
 
 @rounds(20, 2_000, few=6)

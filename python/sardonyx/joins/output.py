@@ -123,7 +123,7 @@ class WarningLog:
                 _log.warning(_WARNINGS[kind], f"{count:,}", subject)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one takes as long to make as a small document takes to join
 class Joined:
     """What documents joined with."""
 
