@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping, Sequence
-from html import escape
 from typing import Any
+lazy from html import escape
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx.wording import cut
 

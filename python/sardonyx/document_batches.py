@@ -12,19 +12,16 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Protocol
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.fields import Fields
 from sardonyx.inputs import payloads
-from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.repair import Repairer
-from sardonyx.joins.batches import BatchTables, DerivedMatches
 from sardonyx.joins.broker_clock import BrokerClock
 from sardonyx.joins.declared_times import ALL_STREAMS
-from sardonyx.joins.due import advance_each
 from sardonyx.joins.engine import JoinEngine, Matching
 from sardonyx.joins.file_times import FileTimes
 from sardonyx.joins.iterator_holds import IteratorHold, IteratorHolds
@@ -34,9 +31,12 @@ from sardonyx.losses import LossLog
 from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, PublishReport, PublishTables
-from sardonyx.settings import BrokerSettings, MatcherName
+from sardonyx.setting_values import BrokerValues, MatcherName
 from sardonyx.subscriptions.match_watch import MatchWatch
-from sardonyx.subscriptions.unreadable import Search
+lazy from sardonyx.inputs.columns import DocumentColumns
+lazy from sardonyx.joins.batches import BatchTables, DerivedMatches
+lazy from sardonyx.joins.due import advance_each
+lazy from sardonyx.subscriptions.unreadable import Search
 
 __all__ = ["Batches", "Routes", "documents_at_once", "processors"]
 
@@ -177,7 +177,7 @@ class Batches:
     def __init__(
         self,
         engine: JoinEngine,
-        settings: BrokerSettings,
+        settings: BrokerValues,
         repairer: Repairer,
         matcher: MatcherName,
         losses: LossLog,

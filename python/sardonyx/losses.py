@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx.errors import DocumentError
 from sardonyx.model import JOIN_ERRORS, DeadLetter

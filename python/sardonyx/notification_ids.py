@@ -19,11 +19,12 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple, Protocol, cast, get_args
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import SettingsError
+from sardonyx.system.arrays import scalar_of
 
 IdRule = Literal["without_stream", "with_stream"]
 """Whether a notification's id depends on the stream of its document."""
@@ -147,8 +148,9 @@ class NotificationIds:
         plain = _core.notification_ids(document_ids, subscription_ids)
         if self.rule != "with_stream" or streams.null_count == len(streams):
             return plain
-        streams = pc.fill_null(streams.cast(pa.string()), "")
-        return pc.if_else(pc.equal(streams, ""), plain, _core.notification_ids(streams, plain))
+        empty = scalar_of("", pa.string())
+        streams = pc.fill_null(streams.cast(pa.string()), empty)
+        return pc.if_else(pc.equal(streams, empty), plain, _core.notification_ids(streams, plain))
 
     def of_stored(self, stored: str | None, document_id: str, subscription_id: str, stream: str | None) -> str:
         """The id by this rule of a row of the log. An id that neither rule makes from these ids stays, as a join's."""

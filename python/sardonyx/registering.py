@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from typing import Literal, Self
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import from_core
@@ -19,9 +19,9 @@ from sardonyx.model import DeadLetter, Subscription
 from sardonyx.reports import RegisterReport
 from sardonyx.subscriptions import tabular, typography
 from sardonyx.subscriptions.cautions import Cautions, caution
-from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.hints import add_hints
 from sardonyx.subscriptions.tabular import PAUSED, SubscriptionBatch
+lazy from sardonyx.subscriptions.duplicates import Registered, replaced
 
 __all__ = ["Refuses", "register_batches", "register_one"]
 

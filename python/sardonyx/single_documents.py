@@ -29,7 +29,7 @@ from sardonyx.model import DeadLetter, Document, Hit, Notification
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.notification_objects import letters_of, of_document
 from sardonyx.reports import PublishReport
-from sardonyx.settings import MatcherName
+from sardonyx.setting_values import MatcherName
 
 __all__ = ["Singles"]
 

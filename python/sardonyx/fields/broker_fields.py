@@ -11,11 +11,12 @@ from warnings import warn
 from weakref import WeakKeyDictionary
 
 from sardonyx import _core
-from sardonyx.fields import Fields, FieldTally, GivenFields, given_fields
-from sardonyx.fields.declarations import declared
+from sardonyx.fields import Fields, GivenFields, given_fields
 from sardonyx.model import DeadLetter
 from sardonyx.subscriptions.tabular import Naming
 from sardonyx.system.callers import caller_level
+lazy from sardonyx.fields.declarations import declared
+lazy from sardonyx.fields.tally import FieldTally
 
 __all__ = ["BrokerFields"]
 

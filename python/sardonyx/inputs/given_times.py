@@ -6,10 +6,11 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, time
 from enum import IntEnum
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.model import from_microseconds, parse_time, to_microseconds
+from sardonyx.system.arrays import array_of
 from sardonyx.system.time_zones import time_zone
 
 __all__ = [
@@ -128,7 +129,7 @@ def forms_of(moments: Sequence[datetime | None]) -> pa.Array | None:
     """The forms of timestamps as a column for the core; None if all are missing or instants."""
     if all(each is None or (each.tzinfo is UTC and type(each) not in _FORMS) for each in moments):
         return None
-    return pa.array([TimeForm.INSTANT if each is None else form_of(each) for each in moments], pa.uint8())
+    return array_of([TimeForm.INSTANT if each is None else form_of(each) for each in moments], pa.uint8())
 
 
 def in_zone(moment: datetime, zone: str) -> datetime:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from sardonyx import _core
 from sardonyx.inputs.trimmed import Trimmed
-from sardonyx.settings import Limits
+from sardonyx.setting_values import LimitValues
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -23,7 +23,7 @@ Contents = tuple[object, list[bytes]]
 """How an envelope was last unwrapped, and its documents. The attribute is missing until then."""
 
 _KEPT_PARSERS = 16
-_PARSERS: dict[int, tuple[Limits | None, _core.Parser]] = {}
+_PARSERS: dict[int, tuple[LimitValues | None, _core.Parser]] = {}
 """By the identity of their limits, whose hash takes longer than a small document's parse."""
 
 
@@ -53,7 +53,7 @@ PARSED = (_ParsedBytes, _ParsedRecord, _ParsedText)
 """The types of payloads that carry a tree, or the error that parsing gave."""
 
 
-def parsed[Payload: bytes | str](payload: Payload, limits: Limits | None = None) -> Payload:
+def parsed[Payload: bytes | str](payload: Payload, limits: LimitValues | None = None) -> Payload:
     """An equal payload that carries its tree, for profiles and for brokers with these limits. Thread-safe.
 
     Raises nothing: a malformed document is reported to whoever asks about it. The payload itself is returned if it
@@ -73,7 +73,7 @@ def parsed[Payload: bytes | str](payload: Payload, limits: Limits | None = None)
         return payload
 
 
-def parse_batch(payloads: pa.Array, limits: Limits) -> list[_core.Tree | None]:
+def parse_batch(payloads: pa.Array, limits: LimitValues) -> list[_core.Tree | None]:
     """The trees that `parsed` would give to some payloads."""
     return _parser(limits).parse_batch(payloads)
 
@@ -98,7 +98,7 @@ def trees_of(payloads: Sequence[object]) -> list[_core.Tree | None] | None:
     return [each.tree if isinstance(each, PARSED) else None for each in payloads]
 
 
-def _parser(limits: Limits | None) -> _core.Parser:
+def _parser(limits: LimitValues | None) -> _core.Parser:
     if (known := _PARSERS.get(id(limits))) is None:
         if len(_PARSERS) >= _KEPT_PARSERS:
             _PARSERS.clear()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from sardonyx.errors import EncodingError
-from sardonyx.inputs.containers import HEAD_BYTES, container_format
+lazy from sardonyx.inputs.containers import HEAD_BYTES, container_format
 
 __all__ = ["has_prefix", "without_prefix"]
 

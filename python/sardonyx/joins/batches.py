@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, replace
+from itertools import accumulate, chain
 from typing import Any
 
 import pyarrow as pa
@@ -12,8 +13,11 @@ import pyarrow.compute as pc
 from sardonyx.hits import HITS, with_hits
 from sardonyx.joins.output import JOIN_ERRORS, JoinOutput
 from sardonyx.joins.reception import Arrived
+from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishReport, PublishTables
+from sardonyx.report_schemas import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA
+from sardonyx.reports import PublishReport, PublishTables
+from sardonyx.system.arrays import array_of, scalar_of
 
 __all__ = ["BatchTables", "DerivedMatches", "as_tables", "without_uncertainty"]
 
@@ -63,8 +67,8 @@ class BatchTables:
             "document_id": names,
             "subscription_id": subscriptions,
             "notification_id": rule.make_array(names, subscriptions, own),
-            "documents": pa.ListArray.from_arrays(pa.repeat(pa.scalar(0, pa.int32()), count + 1), names[:0]),
-            "kind": pa.repeat("match", count),
+            "documents": pa.ListArray.from_arrays(pa.repeat(scalar_of(0, pa.int32()), count + 1), names[:0]),
+            "kind": pa.repeat(scalar_of("match", pa.string()), count),
         }
         columns |= {name: matches[name] for name in ("result", "hits") if name in matches.schema.names}
         if uncertainties is not None:
@@ -80,7 +84,9 @@ class BatchTables:
             if len(self._unconverted) == _CONVERTED_TOGETHER:
                 self._convert_joined()
         if (errors := output.errors).num_rows:
-            is_own = pc.or_(pc.is_in(errors["kind"], pa.array(JOIN_ERRORS)), pc.is_valid(errors["subscription_id"]))
+            is_own = pc.or_(
+                pc.is_in(errors["kind"], array_of(JOIN_ERRORS, pa.string())), pc.is_valid(errors["subscription_id"])
+            )
             own = output.named_errors(None if arrived is None else arrived.ids).filter(is_own)
             self._letters.append(_batch(DEAD_LETTERS_SCHEMA, **{name: own[name] for name in own.schema.names}))
         if (derived := output.derived).num_rows:
@@ -130,7 +136,7 @@ def without_uncertainty(report: PublishTables) -> PublishTables:
 def _table_of(items: Sequence[Any], schema: pa.Schema) -> pa.Table:
     """The attributes of some objects as columns. Lone surrogates, as in some names of files, are escaped."""
 
-    def storable(value: object) -> object:
+    def storable(value: object) -> Any:
         return value.encode(errors="backslashreplace").decode() if isinstance(value, str) else value
 
     def column(field: pa.Field) -> pa.Array:
@@ -138,8 +144,13 @@ def _table_of(items: Sequence[Any], schema: pa.Schema) -> pa.Table:
             return pa.array([list(map(asdict, item.hits)) for item in items], field.type)
         values = [storable(getattr(item, field.name)) for item in items]
         if pa.types.is_dictionary(field.type):  # before version 25, PyArrow cannot build one of large strings directly
-            return pa.array(values, field.type.value_type).dictionary_encode().cast(field.type)
-        return pa.array(values, field.type)
+            return array_of(values, field.type.value_type).dictionary_encode().cast(field.type)
+        if pa.types.is_timestamp(field.type):
+            return array_of([each and to_microseconds(each) for each in values], pa.int64()).cast(field.type)
+        if pa.types.is_list(field.type):
+            ends = array_of(list(accumulate(map(len, values), initial=0)), pa.int32())
+            return pa.ListArray.from_arrays(ends, array_of(list(chain(*values)), field.type.value_type), field.type)
+        return array_of(values, field.type)
 
     return pa.Table.from_arrays([column(field) for field in schema], schema=schema)
 

@@ -7,15 +7,17 @@ import time
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx.inputs.given_times import TimeForm
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.reception import Arrived, Reception, Timing
 from sardonyx.joins.undated import is_meant_for
 from sardonyx.model import from_microseconds, to_microseconds
-from sardonyx.settings import JoinSettings, microseconds
+from sardonyx.setting_values import JoinValues
+from sardonyx.system.arrays import array_of, scalar_of
+from sardonyx.system.durations import microseconds
 
 __all__ = ["Advance", "BrokerClock"]
 
@@ -33,7 +35,7 @@ class Advance(NamedTuple):
 class BrokerClock:
     """Knows how far a broker's time has come. Thread-safe."""
 
-    def __init__(self, engine: JoinEngine, reception: Reception, settings: JoinSettings) -> None:
+    def __init__(self, engine: JoinEngine, reception: Reception, settings: JoinValues) -> None:
         self._engine = engine
         self._arrivals = reception.clock
         self._settings = settings
@@ -53,15 +55,15 @@ class BrokerClock:
         if not (unused := self._unused_beside_undated()):
             return arrived
         if isinstance(is_undated, bool):
-            is_undated = pa.repeat(True, len(arrived.ids))
+            is_undated = pa.repeat(scalar_of(True, pa.bool_()), len(arrived.ids))
         streams = pa.nulls(len(is_undated), pa.string()) if arrived.streams is None else arrived.streams
         undated_streams = streams.filter(is_undated).unique().to_pylist()
         misdirected = [stream for stream in undated_streams if is_meant_for(unused, stream, self._engine.index)]
         if not misdirected:
             return arrived
-        is_refused = pc.and_(is_undated, pc.is_in(streams, pa.array(misdirected, pa.string())))
-        others = pa.scalar(TimeForm.INSTANT, pa.uint8()) if arrived.time_forms is None else arrived.time_forms
-        return arrived._replace(time_forms=pc.if_else(is_refused, pa.scalar(TimeForm.MISDIRECTED, pa.uint8()), others))
+        is_refused = pc.and_(is_undated, pc.is_in(streams, array_of(misdirected, pa.string())))
+        others = scalar_of(TimeForm.INSTANT, pa.uint8()) if arrived.time_forms is None else arrived.time_forms
+        return arrived._replace(time_forms=pc.if_else(is_refused, scalar_of(TimeForm.MISDIRECTED, pa.uint8()), others))
 
     def checked_timing(self, timing: Timing, stream: str | None) -> Timing:
         """As `checked`, for one document."""

@@ -9,7 +9,7 @@ from datetime import datetime, time
 from itertools import repeat
 from typing import Any, NamedTuple
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.inputs.given_times import as_text, in_zone, is_local
@@ -23,11 +23,11 @@ from sardonyx.joins.declared_times import (
 )
 from sardonyx.joins.output import TIME_WARNINGS, Joined, JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
-from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
 from sardonyx.joins.reception import Arrived, Timing
 from sardonyx.model import Document, is_unicode, to_microseconds
 from sardonyx.notification_objects import from_rows, letters_of
-from sardonyx.settings import MatcherName
+from sardonyx.setting_values import MatcherName
+lazy from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
 
 __all__ = [
     "JoinEngine",

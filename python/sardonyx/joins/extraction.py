@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.inputs.given_times import forms_of, localized
@@ -16,7 +16,7 @@ from sardonyx.joins.declared_times import new_state
 from sardonyx.joins.output import JoinWarning, WarningLog
 from sardonyx.joins.reception import payloads_of
 from sardonyx.model import Document, from_microseconds, to_microseconds
-from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.setting_values import BrokerValues, LimitValues
 
 __all__ = ["Extracted", "Extractor", "stated_times", "with_tree_for_time"]
 
@@ -67,13 +67,13 @@ class Extractor:
         positions: list[int] = tables["bindings"]["document"].unique().to_pylist()
         return positions
 
-    def timestamps(self, documents: Sequence[Document], limits: Limits) -> Extracted:
+    def timestamps(self, documents: Sequence[Document], limits: LimitValues) -> Extracted:
         """The timestamp of each document: its own, or else the one that the XPath of its stream finds."""
         trees = trees_of([each.payload for each in documents])
         forms = forms_of([each.timestamp for each in documents])
         return self.column_timestamps(_columns(documents), limits, trees, forms)
 
-    def stamped(self, documents: Sequence[Document | bytes | str], limits: Limits) -> list[Document | bytes | str]:
+    def stamped(self, documents: Sequence[Document | bytes | str], limits: LimitValues) -> list[Document | bytes | str]:
         """The documents, each with the timestamp that it states. Those without a readable one stay as they are."""
         stamped = list(documents)
         named = [
@@ -86,7 +86,7 @@ class Extractor:
         return stamped
 
     def column_timestamps(
-        self, columns: Sequence[Any], limits: Limits, trees: Any = None, time_forms: pa.Array | None = None
+        self, columns: Sequence[Any], limits: LimitValues, trees: Any = None, time_forms: pa.Array | None = None
     ) -> Extracted:
         """The same for `Arrived.columns`."""
         payloads, ids, times, streams, texts = columns
@@ -94,10 +94,10 @@ class Extractor:
         return Extracted(answer["timestamps"], answer["errors"])
 
 
-def stated_times(settings: BrokerSettings, documents: Sequence[Document]) -> dict[int, int]:
+def stated_times(settings: BrokerValues, documents: Sequence[Document]) -> dict[int, int]:
     """By position, the timestamps in microseconds of the documents that have one, or state one that joins can read.
 
-    >>> from sardonyx import JoinSettings
+    >>> from sardonyx import BrokerSettings, JoinSettings
     >>> settings = BrokerSettings(joins=JoinSettings(timestamps={"shop": "/*/@at"}))
     >>> stated_times(settings, [Document("a", "<a/>", "shop"), Document("b", "<b at='2026-01-01'/>", "shop")])
     {1: 1767225600000000}
@@ -112,7 +112,7 @@ def stated_times(settings: BrokerSettings, documents: Sequence[Document]) -> dic
     return times
 
 
-def with_tree_for_time(settings: BrokerSettings, document: Document) -> Document:
+def with_tree_for_time(settings: BrokerValues, document: Document) -> Document:
     """The document with its tree if `stated_times` must read it, so that one parse serves that and matching."""
     is_read = document.timestamp is None and document.stream in (settings.joins.timestamps or ())
     if not is_read or not document.payload or isinstance(document.payload, PARSED):

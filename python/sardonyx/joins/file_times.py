@@ -8,11 +8,11 @@ from typing import Final
 
 from sardonyx.errors import SettingsError
 from sardonyx.joins.engine import JoinEngine
-from sardonyx.joins.extraction import Extractor
 from sardonyx.joins.undated import is_undated
 from sardonyx.model import Document
-from sardonyx.settings import BrokerSettings
+from sardonyx.setting_values import BrokerValues
 from sardonyx.system.contents import modification_time
+lazy from sardonyx.joins.extraction import Extractor
 
 __all__ = ["FILE_ORDER", "FILE_TIMES", "MODIFICATION_TIME", "FileTimes"]
 
@@ -25,7 +25,7 @@ FILE_TIMES: Final = (MODIFICATION_TIME, FILE_ORDER)
 class FileTimes:
     """Applies the user's choice to the files for which no XPath finds a time. Thread-safe."""
 
-    def __init__(self, engine: JoinEngine, settings: BrokerSettings, choice: str | None, option: str) -> None:
+    def __init__(self, engine: JoinEngine, settings: BrokerValues, choice: str | None, option: str) -> None:
         """`choice` is one of `FILE_TIMES` or None. `option` is the runner's spelling, with `{}` for the value."""
         self._engine = engine
         self._settings = settings

@@ -7,7 +7,7 @@ from collections import deque
 
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.progress import InputProgress
-from sardonyx.settings import BrokerSettings
+from sardonyx.setting_values import BrokerValues
 
 __all__ = ["IteratorHold", "IteratorHolds"]
 
@@ -42,7 +42,7 @@ class IteratorHold:
     the hold *yields*: it moves past the older half of the parts, so that the watermarks follow at a distance.
     """
 
-    def __init__(self, holds: IteratorHolds, settings: BrokerSettings) -> None:
+    def __init__(self, holds: IteratorHolds, settings: BrokerValues) -> None:
         self._holds = holds
         self._engine = holds.engine
         self._settings = settings

@@ -10,13 +10,14 @@ from datetime import datetime
 from itertools import groupby, pairwise, repeat
 from typing import Any, Literal, NamedTuple
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.joins.reception import Arrived
 from sardonyx.model import JOIN_ERRORS, DeadLetter, Document, Notification, from_microseconds
 from sardonyx.notification_objects import from_rows
+from sardonyx.system.arrays import scalar_of
 
 __all__ = [
     "HOT_KEY",
@@ -217,7 +218,7 @@ class JoinOutput(NamedTuple):
         """The notifications, with a column for each field of `Notification` that a join fills."""
         table, documents = self.notifications, self.notifications["document_ids"]
         # Every notification has at least one document; the offsets of a slice do not start at 0.
-        last = documents.values.take(pc.subtract(documents.offsets[1:], pa.scalar(1, pa.int32())))
+        last = documents.values.take(pc.subtract(documents.offsets[1:], scalar_of(1, pa.int32())))
         renamed = {"document_id": last, "documents": documents, "due": table["time_us"]}
         names = (name for name in Notification.__slots__ if name != "hits")
         return {name: renamed[name] if name in renamed else table[name] for name in names}

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from sardonyx.settings import JoinSettings, microseconds
+from sardonyx.setting_values import JoinValues
+from sardonyx.system.durations import microseconds
 
 __all__ = ["Backlog", "Holds", "InputProgress"]
 
@@ -40,6 +41,7 @@ class Holds:
 
     An input holds again as soon as it makes progress. Nothing is saved, so after a restart each hold begins anew.
 
+    >>> from sardonyx import JoinSettings
     >>> holds, orders = Holds(JoinSettings(hold_timeout="10 us")), {"orders/0": Backlog(["shop"], 500)}
     >>> holds.report(orders, uptime_us=0), holds.next_end_us
     ([InputProgress(stream='shop', read_up_to_us=500, holds=True)], 10)
@@ -47,7 +49,7 @@ class Holds:
     ([InputProgress(stream='shop', read_up_to_us=500, holds=False)], {'orders/0'})
     """
 
-    def __init__(self, settings: JoinSettings) -> None:
+    def __init__(self, settings: JoinValues) -> None:
         """No input is behind."""
         self.ended: set[str] = set()
         """The inputs of the last report whose holds have ended."""

@@ -3,23 +3,25 @@
 from __future__ import annotations
 
 import time
-import uuid
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
+lazy import uuid
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import EncodingError
-from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.given_times import TimeForm, form_of, forms_of
 from sardonyx.inputs.parsed import trees_of
 from sardonyx.inputs.payloads import arrivals_us, payload_array, single
 from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
 from sardonyx.model import DeadLetter, Document, Stamp, is_unicode, to_microseconds
-from sardonyx.settings import JoinSettings, microseconds
+from sardonyx.setting_values import JoinValues
+from sardonyx.system.arrays import array_of, scalar_of
+from sardonyx.system.durations import microseconds
+lazy from sardonyx.inputs.columns import DocumentColumns
 
 __all__ = ["Arrived", "Reception", "Timing", "dated", "document_columns", "is_too_far_ahead", "payloads_of", "unnamed"]
 
@@ -73,7 +75,7 @@ class Reception:
     In a replay the time is each document's `arrival`, so that joins refuse the documents that they refused then.
     """
 
-    def __init__(self, settings: JoinSettings, *, is_replay: bool = False, dates_all_streams: bool = False) -> None:
+    def __init__(self, settings: JoinValues, *, is_replay: bool = False, dates_all_streams: bool = False) -> None:
         """With `dates_all_streams`, an XPath finds the time of every document that has no timestamp."""
         self._settings, self._is_replay = settings, is_replay
         self.dates_all_streams = dates_all_streams
@@ -100,7 +102,7 @@ class Reception:
         undated = [isinstance(d.timestamp, Stamp) for d in documents]
         if documents and (self._is_replay or None in times):
             times, _, undated, each = map(list, zip(*map(self.timing, documents), strict=True))
-            arrivals = pa.array(each, pa.int64())
+            arrivals = array_of(each, pa.int64())
         else:
             arrivals = self.clock.read(time.time_ns() // 1000) if documents else self.clock.last_us
         payloads, texts = payloads_of([d.payload for d in documents])
@@ -108,18 +110,18 @@ class Reception:
         return Arrived(
             payloads,
             _texts([d.document_id for d in documents], pa.string()),
-            pa.array(times, pa.int64()),
-            None if streams.count(None) == len(streams) else pa.array(streams, pa.string()),
+            array_of(times, pa.int64()),
+            None if streams.count(None) == len(streams) else array_of(streams, pa.string()),
             texts,
             arrivals,
             arrivals_us([d.arrival for d in documents], now),
             trees_of([d.payload for d in documents]),
             time_forms=forms_of([d.timestamp for d in documents]),
-            undated=all(undated) or (any(undated) and pa.array(undated)),
+            undated=all(undated) or (any(undated) and array_of(undated, pa.bool_())),
         )
 
     def _receive_columns(self, documents: DocumentColumns, now_us: int) -> Arrived:
-        streams = pa.repeat(pa.scalar(documents.stream, pa.string()), len(documents))
+        streams = pa.repeat(scalar_of(documents.stream, pa.string()), len(documents))
         columns = [
             documents.payloads,
             documents.ids.cast(pa.string()),
@@ -145,7 +147,7 @@ class Reception:
         now_us = time.time_ns() // 1000
         undated: pa.Array | bool = False
         if times.null_count:
-            before = pa.scalar(self.clock.stamp(now_us, times.null_count) - 1, pa.int64())
+            before = scalar_of(self.clock.stamp(now_us, times.null_count) - 1, pa.int64())
             arrivals = pc.cumulative_sum(pc.is_null(times).cast(pa.int64()), start=before)
             if not self.dates_all_streams:
                 undated = are_undated(documents, self._settings.timestamps).combine_chunks()
@@ -159,7 +161,7 @@ class Reception:
             None if streams.null_count == len(streams) else streams,
             None,
             arrivals,
-            now_us if own.null_count == len(own) else own.fill_null(now_us),
+            now_us if own.null_count == len(own) else own.fill_null(scalar_of(now_us, own.type)),
             time_forms=time_forms(documents),
             undated=undated,
         )
@@ -170,12 +172,13 @@ def time_forms(documents: pa.Table | pa.RecordBatch) -> pa.Array | None:
     if documents.schema.field("timestamp").metadata != _LOCAL_TIMES:
         return None
     is_given = pa.array(documents["timestamp"].is_valid())
-    return pc.if_else(is_given, pa.scalar(TimeForm.LOCAL, pa.uint8()), pa.scalar(TimeForm.INSTANT, pa.uint8()))
+    return pc.if_else(is_given, scalar_of(TimeForm.LOCAL, pa.uint8()), scalar_of(TimeForm.INSTANT, pa.uint8()))
 
 
-def is_too_far_ahead(settings: JoinSettings, stream: str | None, ahead_us: int) -> bool:
+def is_too_far_ahead(settings: JoinValues, stream: str | None, ahead_us: int) -> bool:
     """Whether joins refuse a document whose timestamp is so far ahead of its arrival. It then moves no time.
 
+    >>> from sardonyx import JoinSettings
     >>> settings, day_us = JoinSettings(ahead_by_stream={"forecasts": "10 d"}), 86_400_000_000
     >>> is_too_far_ahead(settings, "forecasts", day_us), is_too_far_ahead(settings, "shop", day_us)
     (False, True)
@@ -190,8 +193,8 @@ def payloads_of(payloads: Sequence[bytes | str | None]) -> tuple[pa.Array, pa.Ar
     Text that is not Unicode is in neither.
     """
     if not any(issubclass(each, str) for each in set(map(type, payloads))):
-        return pa.array(payloads, pa.large_binary()), None
-    binary = pa.array([None if isinstance(each, str) else each for each in payloads], pa.large_binary())
+        return array_of(payloads, pa.large_binary()), None
+    binary = array_of([None if isinstance(each, str) else each for each in payloads], pa.large_binary())
     return binary, _texts([each if isinstance(each, str) else None for each in payloads], pa.large_string())
 
 
@@ -220,7 +223,7 @@ def _texts(texts: Sequence[str | None], kind: pa.DataType) -> pa.Array:
     """An array in which text that is not Unicode is null."""
     if not all(map(str.isascii, filter(None, texts))):
         texts = [each if each is not None and is_unicode(each) else None for each in texts]
-    return pa.array(texts, kind)
+    return array_of(texts, kind)
 
 
 def document_columns(documents: Any, *, makes_ids: bool = True) -> pa.Table:
@@ -232,14 +235,15 @@ def document_columns(documents: Any, *, makes_ids: bool = True) -> pa.Table:
     >>> document_columns({"payload": ["<a/>"], "document_id": ["m1"]}).to_pylist()
     [{'payload': '<a/>', 'document_id': 'm1', 'timestamp': None, 'stream': None, 'arrival': None}]
     """
-    table = pa.table(documents)
+    table = documents if isinstance(documents, pa.Table) else pa.table(documents)  # which would import pandas
     if "payload" not in table.column_names:
         columns = ", ".join(map(repr, table.column_names)) or "no column"
         raise TypeError(f"a table of documents needs the column 'payload'; this table has {columns}")
     ids = _names(table, "document_id")
     if makes_ids and ids.null_count:
-        rows = pc.cumulative_sum(pa.repeat(1, len(ids))).cast(pa.string())
-        ids = pc.coalesce(ids, pc.binary_join_element_wise(uuid.uuid4().hex, rows, "-"))
+        rows = pc.cumulative_sum(pa.repeat(scalar_of(1, pa.int64()), len(ids))).cast(pa.string())
+        prefix, dash = (scalar_of(text, pa.string()) for text in (uuid.uuid4().hex, "-"))
+        ids = pc.coalesce(ids, pc.binary_join_element_wise(prefix, rows, dash))
     columns = pa.table(
         {
             "payload": payload_array(table["payload"]),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.joins.engine import JoinEngine
-from sardonyx.settings import JoinSettings
+from sardonyx.setting_values import JoinValues
 from sardonyx.subscriptions.cautions import caution
 
 __all__ = ["changed_joins", "dropped_state_warnings", "join_ids", "meanings", "restart_warnings", "saved_join_count"]
@@ -40,7 +40,7 @@ def restart_warnings(index: _core.Index, before: Mapping[str, bytes]) -> list[st
 
 def changed_joins(before: _core.Index, after: _core.Index) -> list[str]:
     """The joins that both indexes have, but with different meanings."""
-    former, later = (JoinEngine(index, JoinSettings().for_core(), cost_limit=1) for index in (before, after))
+    former, later = (JoinEngine(index, JoinValues().for_core(), cost_limit=1) for index in (before, after))
     return later.restore(former.save())[0]
 
 

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from datetime import timedelta
-from difflib import get_close_matches
+lazy from difflib import get_close_matches
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.model import Document
-from sardonyx.settings import JoinSettings, microseconds
+from sardonyx.setting_values import JoinValues
+from sardonyx.system.arrays import array_of
+from sardonyx.system.durations import microseconds
 
 __all__ = ["ArrivalClock", "are_undated", "is_meant_for", "is_undated"]
 
 
-def is_undated(document: Document, settings: JoinSettings) -> bool:
+def is_undated(document: Document, settings: JoinValues) -> bool:
     """Whether a document has no timestamp, and `JoinSettings.timestamps` has no XPath for its stream.
 
+    >>> from sardonyx import JoinSettings
     >>> settings = JoinSettings(timestamps={"shop": "/*/@at"})
     >>> [is_undated(Document("a", "<a/>", stream), settings) for stream in ("shop", "news")]
     [False, True]
@@ -28,7 +31,7 @@ def is_undated(document: Document, settings: JoinSettings) -> bool:
 
 def are_undated(documents: pa.RecordBatch | pa.Table, declared: Iterable[str] | None) -> pa.Array:
     """`is_undated` for rows with a `timestamp` and a `stream`; `declared` are the streams that have an XPath."""
-    is_declared = pc.is_in(documents["stream"].cast(pa.string()), pa.array(list(declared or ()), pa.string()))
+    is_declared = pc.is_in(documents["stream"].cast(pa.string()), array_of(list(declared or ()), pa.string()))
     return pc.and_not(documents["timestamp"].is_null(), is_declared)
 
 

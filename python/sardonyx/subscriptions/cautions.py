@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Callable, Container, Sequence
 from itertools import accumulate, islice
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.subscriptions.duplicates import Registered
+lazy from sardonyx.subscriptions.duplicates import Registered
 
 __all__ = ["REASONS_TOLD", "Cautions", "caution"]
 

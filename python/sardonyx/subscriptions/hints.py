@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import re
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx._core import query_summary
 from sardonyx.errors import SardonyxError
 from sardonyx.losses import LossLog
 from sardonyx.model import FILTER_LANGUAGES
 from sardonyx.subscriptions import typography
+from sardonyx.system.arrays import array_of, scalar_of
 
 __all__ = ["add_hints", "log_mistake", "log_mistakes"]
 
@@ -80,8 +81,13 @@ def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int],
         return
     queries = table["query"]
     is_unusual = pc.invert(pc.starts_with(queries, "/"))
-    languages = table["language"].fill_null("xpath") if "language" in table.column_names else None
-    if languages is not None and not pc.all(is_filter := pc.is_in(languages, pa.array(FILTER_LANGUAGES))).as_py():
+    languages = (
+        table["language"].fill_null(scalar_of("xpath", pa.string())) if "language" in table.column_names else None
+    )
+    if (
+        languages is not None
+        and not pc.all(is_filter := pc.is_in(languages, array_of(FILTER_LANGUAGES, pa.string()))).as_py()
+    ):
         is_unusual = pc.if_else(is_filter, is_unusual, pc.match_substring_regex(queries, _WITHOUT_BRACES))
     for row in pc.indices_nonzero(is_unusual)[:_MOST_SUSPECTS].to_pylist():
         if row not in skipped:

@@ -11,13 +11,14 @@ from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import SardonyxError
 from sardonyx.model import FILTER_LANGUAGES, Subscription
-from sardonyx.settings import Limits
+from sardonyx.setting_values import LimitValues
 from sardonyx.subscriptions import tabular
+from sardonyx.system.arrays import array_of
 
 __all__ = ["SAMPLE_BYTES", "Cause", "Sample", "likely_causes", "misplaced_paths"]
 
@@ -45,7 +46,7 @@ class Cause(NamedTuple):
 
 
 def likely_causes(
-    index: _core.Index, limits: Limits, samples: Sequence[Sample], explained: Container[str] = ()
+    index: _core.Index, limits: LimitValues, samples: Sequence[Sample], explained: Container[str] = ()
 ) -> Iterator[Cause]:
     """Different causes for which the first few subscriptions match none of the samples, at most one for each.
 
@@ -59,7 +60,7 @@ def likely_causes(
             yield cause
 
 
-def _causes(index: _core.Index, limits: Limits, name: str, samples: Sequence[Sample]) -> list[Cause]:
+def _causes(index: _core.Index, limits: LimitValues, name: str, samples: Sequence[Sample]) -> list[Cause]:
     """The causes in the documents of a subscription's stream; none if one of them has what it looks for.
 
     A cause does not count if another document, which shows no cause, satisfies more of the query.
@@ -83,11 +84,13 @@ def _causes(index: _core.Index, limits: Limits, name: str, samples: Sequence[Sam
     return [cause for held, cause in found if held >= most_held]
 
 
-def _necessary_filter(subscription: Subscription, limits: Limits) -> _core.Index:
+def _necessary_filter(subscription: Subscription, limits: LimitValues) -> _core.Index:
     """An index with the filter that a document must satisfy to matter to a transformation or a join, if it has one."""
-    conditions = pa.table(_core.conditions(tabular.table_of([subscription])))
+    conditions = pa.Table.from_batches([_core.conditions(tabular.table_of([subscription]))])
     filters = conditions.select(["query", "namespaces", "ignore_namespaces"])
-    filters = filters.append_column("id", pa.array([subscription.subscription_id])).filter(filters["query"].is_valid())
+    filters = filters.append_column("id", array_of([subscription.subscription_id], pa.string())).filter(
+        filters["query"].is_valid()
+    )
     index = _core.Index(limits.for_core(), limits.cost_limit)
     index.register(tabular.from_table(filters).table)
     return index

@@ -5,12 +5,12 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable, Sequence
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.losses import LossLog
 from sardonyx.model import Document
-from sardonyx.settings import Limits
+from sardonyx.setting_values import LimitValues
 from sardonyx.subscriptions.likely_causes import SAMPLE_BYTES, Cause, Sample, likely_causes, misplaced_paths
 
 __all__ = ["MatchWatch"]
@@ -27,7 +27,7 @@ class MatchWatch:
     The broker reports each answer to it for as long as it `is_waiting`. Thread-safe.
     """
 
-    def __init__(self, index: _core.Index, limits: Limits, losses: LossLog) -> None:
+    def __init__(self, index: _core.Index, limits: LimitValues, losses: LossLog) -> None:
         self._index = index
         self._limits = limits
         self._losses = losses

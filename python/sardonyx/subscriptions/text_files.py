@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions.tabular import SubscriptionBatch

@@ -9,8 +9,8 @@ import re
 import unicodedata
 from collections.abc import Iterator
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx._core import query_summary
 from sardonyx.errors import SardonyxError

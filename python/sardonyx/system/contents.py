@@ -9,10 +9,10 @@ import stat
 import sys
 from collections.abc import Mapping
 from datetime import UTC, date, datetime, time
-from decimal import Decimal
-from tempfile import SpooledTemporaryFile
 from typing import Any, Protocol
-from uuid import UUID
+lazy from decimal import Decimal
+lazy from tempfile import SpooledTemporaryFile
+lazy from uuid import UUID
 
 __all__ = ["CONTENTS", "Content", "absolute_path", "file_name", "is_element", "modification_time", "payload_of"]
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-import zoneinfo
 from functools import lru_cache
-from importlib.resources import files
 from pathlib import Path
+lazy import zoneinfo
+lazy from importlib.resources import files
 
 from sardonyx._core import TimeZone
 from sardonyx.errors import SettingsError

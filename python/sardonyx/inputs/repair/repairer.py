@@ -9,16 +9,17 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, NamedTuple, TypeVar
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import parsed
-from sardonyx.inputs.repair.advice import advice, is_repairable
 from sardonyx.inputs.repair.tally import RepairTally
 from sardonyx.model import DeadLetter, Document, is_unicode
-from sardonyx.settings import Limits
+from sardonyx.setting_values import LimitValues
+from sardonyx.system.arrays import array_of
+lazy from sardonyx.inputs.repair.advice import advice, is_repairable
 
 __all__ = ["Answer", "Repairer"]
 
@@ -47,7 +48,7 @@ class Repairer:
     payload changes, and `answer`, `advised` and `advise` name the setting in the errors that it may avoid.
     """
 
-    def __init__(self, limits: Limits, *, logs: bool = False) -> None:
+    def __init__(self, limits: LimitValues, *, logs: bool = False) -> None:
         """If it `logs`, the counts are a warning at the 1st, 10th, 100th and so on repair of each kind."""
         self._limits, self.is_on, self.logs = limits, limits.repair, logs
         self.tally = RepairTally()
@@ -139,7 +140,7 @@ class Repairer:
             if is_repairable(messages[position]):
                 messages[position] += "".join(advice(_value(payloads[row])) for payloads in filter(None, columns))
         field = errors.schema.field(place := errors.schema.get_field_index("message"))
-        return found, errors.set_column(place, field, pa.array(messages, field.type)), *others
+        return found, errors.set_column(place, field, array_of(messages, field.type)), *others
 
     def _repaired(self, payload: Any) -> tuple[Any, set[str]] | None:
         from sardonyx.inputs.repair.document import repair_document  # its patterns would slow every start
@@ -152,8 +153,8 @@ class Repairer:
         repaired = {row: result for row, result in attempts if result}
         if not repaired:
             return payloads, {}
-        is_repaired = pa.array(row in repaired for row in range(len(payloads)))
-        values = pa.array([repaired[row][0] for row in sorted(repaired)], payloads.type)
+        is_repaired = array_of([row in repaired for row in range(len(payloads))], pa.bool_())
+        values = array_of([repaired[row][0] for row in sorted(repaired)], payloads.type)
         whole = payloads.combine_chunks() if isinstance(payloads, pa.ChunkedArray) else payloads
         return pc.replace_with_mask(whole, is_repaired, values), {row: kinds for row, (_, kinds) in repaired.items()}
 
