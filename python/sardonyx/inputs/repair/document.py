@@ -13,7 +13,7 @@ from sardonyx.inputs.repair.encodings import with_repaired_encoding
 from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS, NAME, SECTION, ReferenceRepair
 from sardonyx.inputs.schema_registry import without_prefix
 from sardonyx.inputs.streams import Stream
-from sardonyx.settings import Limits
+from sardonyx.setting_values import LimitValues
 
 __all__ = ["repair_document"]
 
@@ -35,9 +35,10 @@ _MOST_SUSPECTS = 1_000_000
 _NAMESPACES = {"xsi": "http://www.w3.org/2001/XMLSchema-instance", "xlink": "http://www.w3.org/1999/xlink"}
 
 
-def repair_document[Payload: (bytes, str)](payload: Payload, limits: Limits) -> tuple[Payload, set[str]] | None:
+def repair_document[Payload: (bytes, str)](payload: Payload, limits: LimitValues) -> tuple[Payload, set[str]] | None:
     """A document that the parser has refused, as a well-formed one, with the kinds of its repairs; else None.
 
+    >>> from sardonyx import Limits
     >>> repair_document("<a>&#4;Q</a>", Limits()), repair_document("<a>Q&A", Limits())
     (('<a>Q</a>', {'control_character'}), None)
     """
@@ -103,7 +104,7 @@ def _may_lack_prefixes(text: str) -> bool:
     return not {"xml", "xmlns", *_DECLARED_PREFIX.findall(text)}.issuperset(_USED_PREFIX.findall(text))
 
 
-def _with_prefixes(text: str, limits: Limits, kinds: set[str]) -> str:
+def _with_prefixes(text: str, limits: LimitValues, kinds: set[str]) -> str:
     """The text with its undeclared prefixes declared on the root. Raises `DocumentError` for any other fault."""
     for _ in range(_MOST_PREFIXES + 1):
         try:
