@@ -91,14 +91,19 @@ type Letter = tuple[str, str, str | None, str | None, int | None, int | None, in
 """The first fields of a `DeadLetter`. Only the error of a deadline has a document id."""
 type FieldAnswer = tuple[dict[str, Any], list[tuple[str, str]], list[str]]
 """The values of fields by name, the kind and the message of each error, and the notes for `FieldTally`."""
-type Hits = tuple[list[tuple[str, str | None, int, str, int, int]], list[list[int]]]
-"""The fields of each distinct `Hit`, and for each match the places of its hits among these."""
-type Answer = tuple[list[str], list[str | None], Hits | None, list[Letter], FieldAnswer | None]
-"""For one document: the sorted ids of its matches, the result of each, their hits, its errors and its fields."""
+type IdBasis = tuple[str, str | None]
+"""See `NotificationIds.basis`."""
+type Names = tuple[str, IdBasis]
+"""The id of a document, and what the ids of its notifications depend on."""
 type DerivedRow = tuple[int, str, str, int, str, int]
 """A row of `JoinOutput.derived`."""
-type JoinRows = tuple[list[tuple[Any, ...]], list[DerivedRow], list[Letter], int, list[tuple[Any, str]], View]
-"""The first fields of `JoinOutput`, with tuples in place of tables. A notification has the fields of `Notification`."""
+type JoinRest = tuple[list[DerivedRow], list[Letter], int, list[tuple[Any, str]], View, int]
+"""The fields of `JoinOutput` from `derived` to `view`, with tuples in place of tables, and the moment of the call."""
+type Answer = tuple[list[Any], list[Letter] | None, FieldAnswer | None, JoinRest | None]
+"""For one document: its notifications, its errors if it has any, its fields, and what else joins have to report.
+
+A notification is a tuple with the fields of `Notification`. Those of filters and transformations come first, by id.
+"""
 
 @type_check_only
 class ErrorFields(TypedDict):
@@ -394,13 +399,14 @@ class Index:
         payload: bytes | str,
         stream: str | None,
         arrival_us: int | None,
+        names: Names | None,
         matcher: Matcher,
         hits: bool,
         fields: FieldReader | None,
         view: View,
         sharing: int,
     ) -> Answer:
-        """As `match_batch`, for one document and without Arrow."""
+        """As `match_batch`, for one document and without Arrow. Without `names`, ids stand for the notifications."""
     def match_nodes(
         self,
         payload: bytes | str,
@@ -898,17 +904,17 @@ class JoinState:
         index: Index,
         payload: bytes | str,
         stream: str | None,
-        now_us: int,
+        now_us: int | None,
+        names: Names,
         matcher: Matcher,
         hits: bool,
         fields: FieldReader | None,
-        document_id: str | None,
         place: int,
         timing: tuple[int | None, int, bool, int],
-    ) -> tuple[Answer, JoinRows | None]:
-        """As `publish` with `matching`, for one document and without Arrow. None stands for empty rows.
+    ) -> Answer:
+        """As `publish` with `matching`, for one document and without Arrow.
 
-        `timing` is a `sardonyx.joins.reception.Timing`. A document without an id is matched, but not joined.
+        `timing` is a `sardonyx.joins.reception.Timing`. A document whose id is not Unicode is matched, but not joined.
         """
     def count(
         self,
@@ -957,8 +963,8 @@ class JoinState:
         """See `JoinEngine.advance`. The answer is as of `publish`."""
     def advance_rows(
         self, index: Index, time_us: int, now_us: int, stream_sets: Sequence[int] | None
-    ) -> JoinRows | None:
-        """As `advance`, without Arrow; None if there is nothing to report."""
+    ) -> tuple[list[Any], JoinRest | None]:
+        """As `advance`, without Arrow: the first and the last member of an `Answer`."""
     def pause(
         self,
         index: Index,
@@ -1227,8 +1233,8 @@ def upgrade_placements(index: Index, numbering: int, state: bytes | None) -> byt
 def upgrade_witnesses(index: Index, numbering: int, witnesses: Sequence[bytes]) -> list[bytes]:
     """The witnesses of each document of such a batch, for an `index` that has its placements."""
 
-def document_notification_ids(document_id: bytes, subscription_ids: Sequence[str]) -> list[str]:
-    """Like `notification_ids`, for one document whose id is given in UTF-8."""
+def document_notification_ids(basis: IdBasis, subscription_ids: Sequence[str]) -> list[str]:
+    """Like `notification_ids`, for one document. Its id may have lone surrogates."""
 
 def notification_ids(document_ids: Any, subscription_ids: Any) -> Any:
     """The `notification_id` of each pair, as an Arrow string array.

@@ -138,10 +138,11 @@ class NotificationIds:
 
     def make_list(self, document_id: str, subscription_ids: Sequence[str], stream: str | None) -> list[str]:
         """`make` for one document and many subscriptions."""
-        plain = _core.document_notification_ids(document_id.encode("utf-8", "surrogatepass"), subscription_ids)
-        if self.rule != "with_stream" or not stream:
-            return plain
-        return _core.document_notification_ids(stream.encode("utf-8", "surrogatepass"), plain)
+        return _core.document_notification_ids(self.basis(document_id, stream), subscription_ids)
+
+    def basis(self, document_id: str, stream: str | None) -> _core.IdBasis:
+        """What the core makes a document's ids from: its `identity`, and its stream if that counts."""
+        return document_id, stream if stream and self.rule == "with_stream" else None
 
     def make_array(self, document_ids: pa.Array, subscription_ids: pa.Array, streams: pa.Array) -> pa.Array:
         """`make` for string arrays of equal length."""

@@ -7,10 +7,9 @@ and return tuples, since making the tables of a batch costs many times as much a
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from itertools import repeat
 from typing import Any
 
 from sardonyx import _core
@@ -25,10 +24,10 @@ from sardonyx.joins.file_times import FileTimes
 from sardonyx.joins.output import sharing
 from sardonyx.joins.reception import unnamed
 from sardonyx.losses import LossLog
-from sardonyx.model import DeadLetter, Document, Hit, Notification
+from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.notification_objects import letters_of, of_document
-from sardonyx.reports import PublishReport
+from sardonyx.notification_objects import from_rows, letters_of
+from sardonyx.reports import PublishReport, report_of_one
 from sardonyx.setting_values import MatcherName
 
 __all__ = ["Singles"]
@@ -49,18 +48,15 @@ class Singles:
         self._index = engine.index
         self._repairer = repairer
         self._matcher = matcher
-        self._has_hits = has_hits
+        self._hits = has_hits
         self._losses = losses
         self._file_times = file_times
         self._fields = fields
 
-    def publish(self, given: Document | DeadLetter, ids: NotificationIds, fields: Fields | None) -> PublishReport:
+    def publish(self, given: Document, ids: NotificationIds, fields: Fields | None) -> PublishReport:
         """As `Broker.publish`."""
-        if isinstance(given, DeadLetter):
-            return self._unreadable([given], fields)
         batches, engine, document = self._batches, self._engine, given
         is_joined = engine.has_joined or batches.joins(view := self._index.view())
-        letters: list[DeadLetter] = []
         if is_joined:
             if engine.rebuilt:
                 return self._with_rebuilt(given, ids, fields)
@@ -68,74 +64,76 @@ class Singles:
                 document = self._repairer.document(document)
             if document.modified is not None:
                 (document,) = self._file_times.dated([document])
-            if not document.document_id.isascii():
-                letters = unnamed([document])
             timing = batches.clock.checked_timing(batches.reception.timing(document), document.stream)
         try:
             payload, stream, name, now_us = payloads.single(document)
         except DocumentError as error:
             if batches.watch.is_waiting:
                 batches.watch.see_documents([document], has_matched=False)
-            return self._unreadable([DeadLetter.of(error), *letters], fields)
+            return self.unreadable([DeadLetter.of(error), *unnamed([document] if is_joined else [])], fields)
 
         reader = None if fields is None else fields._reader
+        names = given.document_id, ids.basis(ids.identity(given), stream)
         if is_joined:
             (place,) = (document.named_after and ids.places([document])) or (0,)
-            now_us = time.time_ns() // 1000 if now_us is None else now_us
-            answer, found = engine.join_one(
-                document, payload, place, timing, now_us, self._matcher, self._has_hits, reader
-            )
+            answer = engine.join_one(payload, stream, now_us, names, self._matcher, self._hits, reader, place, timing)
         else:
-            found = None
-            answer = self._index.answer(payload, stream, now_us, self._matcher, self._has_hits, reader, view, 1)
-            if answer[3] and (repaired := self._repairer.payload(payload, name)) != payload:
-                answer = self._index.answer(repaired, stream, now_us, self._matcher, self._has_hits, reader, view, 1)
-        subscription_ids, _, _, errors, _ = answer
+            answer = self._index.answer(payload, stream, now_us, names, self._matcher, self._hits, reader, view, 1)
+            if answer[1] and (fixed := self._repairer.payload(payload, name)) != payload:
+                answer = self._index.answer(fixed, stream, now_us, names, self._matcher, self._hits, reader, view, 1)
+        rows, errors, _, rest = answer
         if batches.watch.is_waiting:
-            batches.watch.see(payload, stream, has_matched=bool(subscription_ids or (found and found[0].notifications)))
+            batches.watch.see(payload, stream, has_matched=bool(rows))
 
-        notifications = _notifications(answer, given, ids) if subscription_ids else []
-        if errors:
-            letters = self._advised(letters_of(errors, name), payload) + letters
-        if found is not None:
-            report = self._report(notifications, letters, 1, [found], ids)
+        if errors or rest or batches.unreturned or not given.document_id.isascii():
+            letters = self._advised(letters_of(errors, name), payload) if errors else []
+            letters += unnamed([document] if is_joined else [])
+            notifications = from_rows(rows)
+            if rest is None:
+                report = self._completed(PublishReport(tuple(notifications), tuple(letters), 1))
+            else:
+                report = self._report([engine.objects(notifications, rest, name)], letters, 1, ids)
         else:
-            report = PublishReport(tuple(notifications), tuple(letters), 1) if notifications or letters else _NO_MATCH
-        if batches.unreturned or report.dead_letters:
-            report = self._completed(report)
+            report = report_of_one(from_rows(rows)) if rows else _NO_MATCH
         return report if fields is None else self._with_fields(report, fields, answer, name)
+
+    def unreadable(self, letters: Sequence[DeadLetter], fields: Fields | None) -> PublishReport:
+        """The report of a document that does not reach the core."""
+        values = None if fields is None else dict.fromkeys(fields.names)
+        return self._completed(PublishReport((), tuple(letters), 1, fields=values))
 
     def advance(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishReport:
         """As `Broker.advance`."""
         now_us = time.time_ns() // 1000
         advances = self._batches.clock.advances(target)
         found = [self._engine.advance_objects(time_us, now_us, stream_sets) for time_us, stream_sets in advances]
-        return self._completed(self._report([], [], 0, filter(None, found), ids) if any(found) else _NOTHING_DUE)
+        return self._report(filter(None, found), [], 0, ids) if any(found) else self._completed(_NOTHING_DUE)
 
     def _report(
-        self, notifications: list[Notification], letters: list[DeadLetter], documents: int, found: Iterable[Objects],
-        ids: NotificationIds,
-    ) -> PublishReport:  # fmt: skip
-        """The report of a call, with what joins have found and the matches of the documents that they published."""
-        repetitions = 0
+        self, found: Iterable[Objects], letters: list[DeadLetter], documents: int, ids: NotificationIds
+    ) -> PublishReport:
+        """The report of what joins have found, with the matches of the documents that they have published."""
+        notifications: list[Notification] = []
         derived: list[Document] = []
+        repetitions = 0
         for joined, view in found:
             notifications += joined.notifications
             letters += joined.dead_letters
             repetitions += joined.repetitions
-            if not joined.derived:
-                continue
             derived += joined.derived
             matches: list[Notification] = []
-            for siblings, start, end in sharing(joined.budgets):
+            for siblings, start, end in sharing(joined.budgets) if joined.derived else ():
                 for document in joined.derived[start:end]:
                     payload, stream, name, now_us = payloads.single(document)
-                    given = (payload, stream, now_us, self._matcher, self._has_hits)
-                    answer = self._index.answer(*given, None, view, siblings)
-                    matches += _notifications(answer, document, ids)
-                    letters += letters_of(answer[3], name)
+                    names = document.document_id, ids.basis(document.document_id, stream)
+                    given = (payload, stream, now_us, names, self._matcher, self._hits)
+                    rows, errors, _, _ = self._index.answer(*given, None, view, siblings)
+                    matches += from_rows(rows)
+                    letters += letters_of(errors or (), name)
             notifications += joined.with_uncertainties(matches)
-        return PublishReport(tuple(notifications), tuple(letters), documents, repetitions, tuple(derived))
+        return self._completed(
+            PublishReport(tuple(notifications), tuple(letters), documents, repetitions, tuple(derived))
+        )
 
     def _completed(self, report: PublishReport) -> PublishReport:
         """The report after the results that earlier calls could not return. Its losses are logged."""
@@ -155,14 +153,12 @@ class Singles:
             letters[0] = replace(first, message=first.message + advice)
         return letters
 
-    def _unreadable(self, letters: list[DeadLetter], fields: Fields | None) -> PublishReport:
-        values = None if fields is None else dict.fromkeys(fields.names)
-        return self._completed(PublishReport((), tuple(letters), 1, fields=values))
-
     def _with_fields(
         self, report: PublishReport, fields: Fields, answer: _core.Answer, document_id: str | None
     ) -> PublishReport:
         values, letters = self._fields.of_answer(fields, answer, document_id)
+        if not (letters or report.dead_letters or report.derived or report.repetitions):
+            return report_of_one(report.notifications, values)
         self._losses.field_letters(letters)
         found = (report.notifications, report.dead_letters + letters)
         return PublishReport(*found, report.documents, report.repetitions, report.derived, values)
@@ -176,16 +172,6 @@ class Singles:
             payload, stream, name, now_us = payloads.single(document)
         except DocumentError:
             return replace(report, fields=dict.fromkeys(fields.names))
-        given = (self._repairer.check(payload)[0], stream, now_us, self._matcher, False, fields._reader)
+        given = (self._repairer.check(payload)[0], stream, now_us, None, self._matcher, False, fields._reader)
         answer = self._index.answer(*given, self._index.view(), 1)
         return self._with_fields(report, fields, answer, name)
-
-
-def _notifications(answer: _core.Answer, document: Document, ids: NotificationIds) -> list[Notification]:
-    subscription_ids, results, hits, _, _ = answer
-    own_hits: Iterable[tuple[Hit, ...]] = repeat(())
-    if hits is not None:
-        distinct = [Hit(*row) for row in hits[0]]
-        own_hits = [tuple(distinct[place] for place in places) for places in hits[1]]
-    made_ids = ids.make_list(ids.identity(document), subscription_ids, document.stream)
-    return of_document(document.document_id, subscription_ids, made_ids, results, own_hits)

@@ -52,7 +52,7 @@ class BrokerFields:
         self, fields: Fields, answer: _core.Answer, document_id: str | None
     ) -> tuple[dict[str, Any], tuple[DeadLetter, ...]]:
         """The values of the fields of one document, and a dead letter for each of their errors."""
-        *_, document_errors, found = answer
+        _, document_errors, found, _ = answer
         assert found is not None
         values, errors, notes = found
         if (tally := self._tallies.get(fields)) is None:

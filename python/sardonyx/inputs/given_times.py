@@ -98,9 +98,11 @@ def with_form(moment: datetime, form: TimeForm) -> datetime:
 
 def form_of(moment: datetime) -> TimeForm:
     """The form of a timestamp. A parsed time that has since been given another zone is an instant."""
-    if moment.utcoffset() is None:
-        return TimeForm.LOCAL
-    form = _FORMS.get(type(moment), TimeForm.INSTANT) if moment.tzinfo is UTC else TimeForm.INSTANT
+    if moment.tzinfo is not UTC:
+        return TimeForm.LOCAL if moment.utcoffset() is None else TimeForm.INSTANT
+    if type(moment) is datetime:
+        return TimeForm.INSTANT
+    form = _FORMS.get(type(moment), TimeForm.INSTANT)
     return TimeForm.LOCAL if form is TimeForm.DATE and moment.time() != time.min else form
 
 

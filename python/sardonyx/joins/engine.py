@@ -24,7 +24,7 @@ from sardonyx.joins.declared_times import (
 from sardonyx.joins.output import TIME_WARNINGS, Joined, JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import Arrived, Timing
-from sardonyx.model import Document, is_unicode, to_microseconds
+from sardonyx.model import Notification, to_microseconds
 from sardonyx.notification_objects import from_rows, letters_of
 from sardonyx.setting_values import MatcherName
 lazy from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
@@ -52,7 +52,7 @@ _MANY_PATTERNS = 100
 _UNLIMITED = 2**62
 
 type Objects = tuple[Joined, _core.View]
-"""What a call has led to, and the subscriptions of its moment. Such a call gives None if it has led to nothing."""
+"""What a call has led to, and the subscriptions of its moment."""
 
 
 def warn_of_separate_patterns(before: int, index: _core.Index) -> None:
@@ -266,32 +266,29 @@ class JoinEngine:
             answers += (found[number] for number in range(len(states)))
         return self._joined(answers)
 
-    def join_one(
-        self, document: Document, payload: bytes | str, place: int, timing: Timing, now_us: int, matcher: MatcherName,
-        hits: bool, fields: _core.FieldReader | None,
-    ) -> tuple[_core.Answer, Objects | None]:  # fmt: skip
-        """As `join` with `matching`, for one document and without Arrow. The engine must have no `rebuilt` states."""
-        name = document.document_id
-        answer, rows = self._state.publish_one(
-            self.index, payload, document.stream, now_us, matcher, hits, fields,
-            name if name.isascii() or is_unicode(name) else None, place, timing,
-        )  # fmt: skip
-        return answer, None if rows is None else self._objects(rows, name, now_us)
-
     def advance_objects(self, time_us: int, now_us: int, stream_sets: Sequence[int] | None) -> Objects | None:
-        """As `advance`, with Python objects. It makes Arrow tables only for `rebuilt` states."""
+        """As `advance`, with Python objects; None if there are none. It needs Arrow only for `rebuilt` states."""
         if self.follow_index():
             output = self.advance(time_us, now_us, stream_sets=stream_sets)
             return output.objects(now_us), output.view or self.index.view()
-        rows = self._state.advance_rows(self.index, time_us, now_us, stream_sets)
-        return None if rows is None else self._objects(rows, None, now_us)
+        rows, rest = self._state.advance_rows(self.index, time_us, now_us, stream_sets)
+        if rest is not None:
+            return self.objects(from_rows(rows), rest, None)
+        return (Joined.of(from_rows(rows), (), (), (), 0), self.index.view()) if rows else None
 
-    def _objects(self, rows: _core.JoinRows, document_id: str | None, now_us: int) -> Objects:
-        notifications, derived, errors, repetitions, warnings, view = rows
+    def join_one(
+        self, payload: bytes | str, stream: str | None, now_us: int | None, names: _core.Names, matcher: MatcherName,
+        hits: bool, fields: _core.FieldReader | None, place: int, timing: Timing,
+    ) -> _core.Answer:  # fmt: skip
+        """`join` for one document and an engine without `rebuilt` states. Give the answer's `JoinRest` to `objects`."""
+        return self._state.publish_one(self.index, payload, stream, now_us, names, matcher, hits, fields, place, timing)
+
+    def objects(self, notifications: list[Notification], rest: _core.JoinRest, document_id: str | None) -> Objects:
+        """What one document or an advance has led to. Its warnings are logged."""
+        derived, errors, repetitions, warnings, view, now_us = rest
         if warnings:
             self._warn([JoinWarning(*each) for each in warnings])
-        letters = letters_of(errors, document_id) if errors else ()
-        return Joined.of(from_rows(notifications), derived, repeat(now_us), letters, repetitions), view
+        return Joined.of(notifications, derived, repeat(now_us), letters_of(errors, document_id), repetitions), view
 
     def join_witnesses(self, witnesses: pa.Table, arrival_us: int | None) -> JoinOutput:
         """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`.

@@ -124,7 +124,7 @@ class WarningLog:
                 _log.warning(_WARNINGS[kind], f"{count:,}", subject)
 
 
-@dataclass(slots=True)  # a frozen one takes as long to make as a small document takes to join
+@dataclass(frozen=True, slots=True)
 class Joined:
     """What documents joined with."""
 
@@ -168,7 +168,7 @@ class Joined:
 
     def with_uncertainties(self, matches: list[Notification]) -> list[Notification]:
         """The matches of the derived documents, each as uncertain as its document."""
-        marks = self.derived_uncertainties()
+        marks = self.derived_uncertainties() if matches else None
         return [replace(found, uncertainty=marks.get(found.document_id)) for found in matches] if marks else matches
 
 

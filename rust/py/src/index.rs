@@ -11,6 +11,7 @@ pub(crate) mod parts;
 mod relative_paths;
 mod statistics;
 
+pub(crate) use self::answer::Names;
 pub(crate) use self::matching::{Also, ROW_SIZE};
 
 use self::batch::Batch;
@@ -554,6 +555,7 @@ impl Index {
         payload: Payload,
         stream: Option<&str>,
         arrival_us: Option<i64>,
+        names: Option<Names<'py>>,
         matcher: &str,
         hits: bool,
         fields: Option<&FieldReader>,
@@ -563,7 +565,9 @@ impl Index {
         let matcher = Matcher::named(matcher)?;
         let also = Also { routing: None, fields, checker: None, joins: None, hits };
         let input = payload.input(stream, arrival_us);
-        work(py, || Ok(self.answer_one(&view.0, input, matcher, sharing, also).0))?.into_python(py, fields)
+        let answer = work(py, || Ok(self.answer_one(&view.0, input, matcher, sharing, also).0))?;
+        let (matches, letters, fields) = answer.into_python(py, names.as_ref(), fields)?;
+        (matches, letters, fields, py.None()).into_pyobject(py)
     }
 
     #[pyo3(signature = (payload, stream=None, matcher="inverted", node_limit=1000, arrival_us=None))]

@@ -7,14 +7,14 @@ pub(crate) mod time;
 mod with_filters;
 
 use self::declared_times::{DeclaredTime, timestamp_paths};
-use self::output::{named_warnings, outcome_rows};
+use self::output::{append_rows, named_warnings};
 pub(crate) use self::output::{outcome_dict, outcome_tables};
 use self::with_filters::Matching;
 use crate::arrivals::{self, Arrivals, Undated};
 use crate::arrow::{Batches, Chunks, Row, rows, strings};
 use crate::errors::{Failed, Fields, arrow_error, malformed, work};
 use crate::fields::FieldReader;
-use crate::index::{Also, Index, View};
+use crate::index::{Also, Index, Names, View};
 use crate::joins_explained::tables;
 use crate::matchers::Matcher;
 use crate::matches::ErrorTable;
@@ -30,7 +30,7 @@ use arrow_schema::{ArrowError, DataType};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::{PyBytes, PyDict, PyMapping, PyTuple};
+use pyo3::types::{PyBytes, PyDict, PyList, PyMapping, PyTuple};
 use sardonyx_core::subscriptions;
 use sardonyx_index::bytes::Read;
 use sardonyx_join::Population;
@@ -317,18 +317,26 @@ impl JoinState {
         index: &Index,
         payload: Payload,
         stream: Option<&str>,
-        now_us: i64,
+        now_us: Option<i64>,
+        names: Names<'py>,
         matcher: &str,
         hits: bool,
         fields: Option<&FieldReader>,
-        document_id: Option<&str>,
         place: u64,
         timing: (Option<i64>, u8, bool, i64),
-    ) -> PyResult<(Bound<'py, PyTuple>, Option<Bound<'py, PyTuple>>)> {
+    ) -> PyResult<Bound<'py, PyTuple>> {
         let (time, form, is_undated, arrival) = timing;
-        let (matcher, form, input) = (Matcher::named(matcher)?, time_form(form)?, payload.input(stream, Some(now_us)));
-        let given =
-            document_id.map(|id| InputDocument { number: 0, input, id, time, form, is_undated, arrival, place });
+        let (matcher, form, input) = (Matcher::named(matcher)?, time_form(form)?, payload.input(stream, now_us));
+        let given = names.0.to_str().ok().map(|id| InputDocument {
+            number: 0,
+            input,
+            id,
+            time,
+            form,
+            is_undated,
+            arrival,
+            place,
+        });
         let also = Also { routing: None, fields, checker: None, joins: Some(&self.session), hits };
         let take_apart = |view: &subscriptions::View| {
             let (answer, extract) = index.answer_one(view, input, matcher, 1, also);
@@ -344,7 +352,9 @@ impl JoinState {
             work(py, || Ok(self.session.publish(|| index.subscriptions().view(), take_apart, how)))?;
         let mut errors = ErrorTable::default();
         add_unreadable(unreadable, &mut errors);
-        Ok((answer.into_python(py, fields)?, outcome_rows(py, &outcome, errors, view)?))
+        let (rows, letters, fields) = answer.into_python(py, Some(&names), fields)?;
+        let rest = append_rows(&rows, &outcome, errors, view, input.now)?;
+        (rows, letters, fields, rest).into_pyobject(py)
     }
 
     /// Publishes documents and only counts what they join with.
@@ -484,9 +494,11 @@ impl JoinState {
         time_us: i64,
         now_us: i64,
         stream_sets: Option<Vec<u64>>,
-    ) -> PyResult<Option<Bound<'py, PyTuple>>> {
+    ) -> PyResult<Bound<'py, PyTuple>> {
         let (view, outcome) = work(py, || Ok(self.advanced(index, time_us, now_us, &[], None, stream_sets)))?;
-        outcome_rows(py, &outcome, ErrorTable::default(), view)
+        let rows = PyList::empty(py);
+        let rest = append_rows(&rows, &outcome, ErrorTable::default(), view, now_us)?;
+        (rows, rest).into_pyobject(py)
     }
 
     /// Replaces the progress of the inputs that are not caught up; returns whether that is a change.

@@ -11,7 +11,7 @@ use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyBytes, PyString};
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
@@ -64,20 +64,46 @@ pub(crate) fn notification_ids(py: Python<'_>, document_ids: Chunks, subscriptio
     to_pyarrow(py, &ids)
 }
 
-/// The notification ids of one document for some subscriptions, with result position 0. The document's id is given in
-/// UTF-8, since it may have lone surrogates.
+/// What the ids of one document's notifications depend on; see `NotificationIds.basis`.
+pub(crate) struct Basis<'py> {
+    /// In UTF-8, with any lone surrogates.
+    identity: Bound<'py, PyBytes>,
+    stream: Option<Bound<'py, PyBytes>>,
+}
+
+impl<'py> FromPyObject<'_, 'py> for Basis<'py> {
+    type Error = PyErr;
+
+    fn extract(given: Borrowed<'_, 'py, PyAny>) -> PyResult<Basis<'py>> {
+        let encoded = |text: Bound<'py, PyString>| match text.encode_utf8() {
+            Ok(bytes) => Ok(bytes),
+            Err(_) => Ok::<_, PyErr>(text.call_method1("encode", ("utf-8", "surrogatepass"))?.cast_into()?),
+        };
+        let (identity, stream): (_, Option<_>) = given.extract()?;
+        Ok(Basis { identity: encoded(identity)?, stream: stream.map(encoded).transpose()? })
+    }
+}
+
+impl<'py> Basis<'py> {
+    /// The id of the notification for a subscription, with result position 0.
+    pub(crate) fn notification_id(&self, subscription_id: &str) -> Bound<'py, PyString> {
+        let mut id = String::with_capacity(32);
+        notification_id(self.identity.as_bytes(), subscription_id.as_bytes(), 0, &mut id);
+        if let Some(stream) = &self.stream {
+            let plain = std::mem::replace(&mut id, String::with_capacity(32));
+            notification_id(stream.as_bytes(), plain.as_bytes(), 0, &mut id);
+        }
+        PyString::new(self.identity.py(), &id)
+    }
+}
+
+/// The notification ids of one document for some subscriptions.
 #[pyfunction]
 pub(crate) fn document_notification_ids<'py>(
-    document_id: &[u8],
+    basis: Basis<'py>,
     subscription_ids: Vec<Bound<'py, PyString>>,
 ) -> PyResult<Vec<Bound<'py, PyString>>> {
-    let mut id = String::with_capacity(32);
-    let made = subscription_ids.iter().map(|subscription_id| {
-        id.clear();
-        notification_id(document_id, subscription_id.to_str()?.as_bytes(), 0, &mut id);
-        Ok(PyString::new(subscription_id.py(), &id))
-    });
-    made.collect()
+    subscription_ids.iter().map(|subscription_id| Ok(basis.notification_id(subscription_id.to_str()?))).collect()
 }
 
 /// BLAKE2b-128 of each payload, in lower-case hexadecimal.

@@ -5,9 +5,12 @@ use super::matching::{Answers, Examined};
 use super::{Also, Index};
 use crate::fields::FieldReader;
 use crate::matchers::Matcher;
-use crate::matches::ErrorTable;
+use crate::matches::{ErrorTable, Letter};
+use crate::notifications::Basis;
+use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyList, PyString, PyTuple};
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyList, PyString, PyTuple, PyType};
 use sardonyx_core::fields::Table;
 use sardonyx_core::subscriptions::View;
 use sardonyx_index::matcher::DocumentInput;
@@ -53,22 +56,44 @@ impl Index {
     }
 }
 
+/// A document's id, and what the ids of its notifications depend on.
+pub(crate) type Names<'py> = (Bound<'py, PyString>, Basis<'py>);
+
+/// The first three members of `Answer` in the stub.
+type Parts<'py> = (Bound<'py, PyList>, Option<Vec<Letter>>, Option<Bound<'py, PyTuple>>);
+
 impl Answer {
-    /// As `Answer` of the stub. The `reader` is the one that has read the fields.
+    /// With `names`, each match is a row of a notification, and otherwise an id. The `reader` has read the fields.
     pub(crate) fn into_python<'py>(
         self,
         py: Python<'py>,
+        names: Option<&Names<'py>>,
         reader: Option<&FieldReader>,
-    ) -> PyResult<Bound<'py, PyTuple>> {
-        let Answer { answers: Answers { texts, ids }, order, hits, errors, fields } = self;
-        let texts: Vec<_> = texts.iter().map(|text| PyString::new(py, text)).collect();
-        let names = PyList::new(py, order.iter().map(|at| &ids[*at].0))?;
-        let results = PyList::new(py, order.iter().map(|at| ids[*at].1.map(|text| &texts[text])))?;
-        let hits = hits.as_ref().map(|hits| {
-            let (rows, mut by_match) = hits.rows();
-            (rows, Vec::from_iter(order.iter().map(|at| std::mem::take(&mut by_match[*at]))))
-        });
-        let fields = reader.zip(fields).map(|(reader, table)| reader.to_python(py, &table)).transpose()?;
-        (names, results, hits, errors.letters(std::iter::repeat(None)), fields).into_pyobject(py)
+    ) -> PyResult<Parts<'py>> {
+        let matches = match names {
+            Some(names) => self.notifications(py, names)?,
+            None => PyList::new(py, self.order.iter().map(|at| &self.answers.ids[*at].0))?,
+        };
+        let letters = (self.errors.len() > 0).then(|| self.errors.letters(std::iter::repeat(None)));
+        let fields = reader.zip(self.fields).map(|(reader, table)| reader.to_python(py, &table)).transpose()?;
+        Ok((matches, letters, fields))
+    }
+
+    /// The fields of a `Notification` for each match. Equal results and hits are one object.
+    fn notifications<'py>(&self, py: Python<'py>, (document_id, basis): &Names<'py>) -> PyResult<Bound<'py, PyList>> {
+        static HIT: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+        let texts: Vec<_> = self.answers.texts.iter().map(|text| PyString::new(py, text)).collect();
+        let (hit_rows, places) = self.hits.as_ref().map(|hits| hits.rows()).unwrap_or_default();
+        let hits = hit_rows.into_iter().map(|row| HIT.import(py, "sardonyx.model", "Hit")?.call1(row));
+        let hits = hits.collect::<PyResult<Vec<_>>>()?;
+        let (rows, kind) = (PyList::empty(py), intern!(py, "match"));
+        for at in &self.order {
+            let (subscription_id, text) = &self.answers.ids[*at];
+            let (id, result) = (basis.notification_id(subscription_id), text.map(|text| &texts[text]));
+            let own = places.get(*at).map_or(&[][..], Vec::as_slice);
+            let own = PyTuple::new(py, own.iter().map(|place| &hits[*place]))?;
+            rows.append((document_id, subscription_id, id, result, (), kind, py.None(), (), py.None(), own))?;
+        }
+        Ok(rows)
     }
 }

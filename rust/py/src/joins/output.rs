@@ -59,21 +59,17 @@ fn budgets(outcome: &Outcome) -> impl Iterator<Item = u32> {
     })
 }
 
-/// As `JoinRows` of the stub, or `None` if there is nothing to report.
-pub(super) fn outcome_rows<'py>(
-    py: Python<'py>,
+/// Appends the fields of a `Notification` for each one. Returns `JoinRest` of the stub, if there is any more to report.
+pub(super) fn append_rows<'py>(
+    rows: &Bound<'py, PyList>,
     outcome: &Outcome,
     mut errors: ErrorTable,
     view: subscriptions::View,
+    now_us: i64,
 ) -> PyResult<Option<Bound<'py, PyTuple>>> {
-    add_errors(outcome, &mut errors);
-    let Outcome { notifications, derived, warnings, repetitions, .. } = outcome;
-    if notifications.is_empty() && derived.is_empty() && errors.len() == 0 && warnings.is_empty() && *repetitions == 0 {
-        return Ok(None);
-    }
+    let (py, Outcome { notifications, derived, warnings, repetitions, .. }) = (rows.py(), outcome);
     // A text that several notifications share becomes one string.
     let mut texts: HashMap<*const u8, Bound<'py, PyString>, FixedState> = HashMap::default();
-    let rows = PyList::empty(py);
     for (_, Notification { subscription_id, notification_id, uncertainty, content }) in notifications {
         let documents = PyTuple::new(py, content.documents.iter().map(|id| given_id(id)))?;
         let shared = |text: &str| texts.entry(text.as_ptr()).or_insert_with(|| PyString::new(py, text)).clone();
@@ -90,11 +86,15 @@ pub(super) fn outcome_rows<'py>(
             (),
         ))?;
     }
+    add_errors(outcome, &mut errors);
+    if derived.is_empty() && errors.len() == 0 && warnings.is_empty() && *repetitions == 0 {
+        return Ok(None);
+    }
     let derived = derived.iter().zip(budgets(outcome));
     let derived = derived.map(|((number, own), budget)| (number, &*own.stream, &own.id, own.time, &*own.text, budget));
     let count = errors.len();
     let letters = errors.letters(timer_documents(outcome, count));
-    (rows, Vec::from_iter(derived), letters, repetitions, named_warnings(warnings), View(view))
+    (Vec::from_iter(derived), letters, repetitions, named_warnings(warnings), View(view), now_us)
         .into_pyobject(py)
         .map(Some)
 }
