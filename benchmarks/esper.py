@@ -1,8 +1,9 @@
 """Each operator of joins beside Esper, with one subscription for each customer.
 
-Both run live and in turns, and their answers must be equal. Ours is `publish_batch` with the default settings: it
-parses XML, and makes ids and XML results. Esper gets extracted fields in a warm JVM, answers with the ids of the
-documents, and its garbage collector is not charged. Its statement is compiled once, and deployed with parameters.
+Both run live and in turns, and their answers must be equal. Ours is `publish_batch`, and `publish` for each document,
+with the default settings: they parse XML, and make ids and XML results. Esper gets extracted fields in a warm JVM, one
+event in each call. It answers with the ids of the documents, and its garbage collector is not charged. Its statement is
+compiled once, and deployed with parameters.
 """
 
 from __future__ import annotations
@@ -39,20 +40,26 @@ def beside_esper(esper: Esper, operator: Operator, customers: int, rounds: int) 
     expected = Counter((each.statement, each.values) for each in esper.answers())
     assert found, operator.name
     assert found == expected, (operator.name, list(found - expected)[:3], list(expected - found)[:3])
+    assert Counter((int(each.subscription_id), each.documents) for each in passes.run_singly()[0]) == expected
     if not rounds:
         return
     esper.warm_up()
-    ours, theirs = [], []
+    ours, singly, theirs = [], [], []
     for number in range(rounds):
         with on_one_core(number):
             ours.append(passes.run()[1])
+            singly.append(passes.run_singly()[1])
             theirs.append(esper.cpu_seconds(1))
     title, details = f"{operator.name}, {customers:,} subscriptions", {"documents": len(events), "answers": len(rows)}
     for who, seconds, start in (("Sardonyx", ours, registering), ("Esper", theirs, deploying)):
         each = statistics.median(seconds) / len(events) * 1e6
         yield Figure("esper", f"{title}, {who}", each, "µs/document", details=details)
         yield Figure("esper", f"{title}, {who}, registering", start, "s")
-    yield Figure("esper", f"{title}, our rate against Esper's", median_ratio(theirs, ours), "times", 2, at_least=True)
+    each = statistics.median(singly) / len(events) * 1e6
+    yield Figure("esper", f"{title}, Sardonyx in single calls", each, "µs/document", details=details)
+    for rate, seconds, aim in (("our rate", ours, 3), ("our rate in single calls", singly, 1)):
+        ratio = median_ratio(theirs, seconds)
+        yield Figure("esper", f"{title}, {rate} against Esper's", ratio, "times", aim, at_least=True)
 
 
 def run(full: bool, size: int | None = None) -> Iterator[Figure]:

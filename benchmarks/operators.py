@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from tests.support.oracles.esper import Event
 
-from sardonyx import Broker
+from sardonyx import Broker, Document, Notification
 from sardonyx.model import from_microseconds
 
 __all__ = ["OPERATORS", "TYPES", "Operator", "Passes", "broker_of", "table_of"]
@@ -232,3 +232,19 @@ class Passes:
         self._shift_ms += self._length_ms
         assert not any(each.dead_letters.num_rows for each in reports), reports
         return pa.concat_tables(each.notifications for each in reports), seconds
+
+    def run_singly(self) -> tuple[list[Notification], float]:
+        """As `run`, with one `publish` for each document."""
+        ids, payloads = (self._table[name].to_pylist() for name in ("document_id", "payload"))
+        times_ms = self._table["timestamp"].cast(pa.int64()).to_pylist()
+        documents = [
+            Document(name, payload, timestamp=from_microseconds((time_ms + self._shift_ms) * 1000))
+            for name, payload, time_ms in zip(ids, payloads, times_ms, strict=True)
+        ]
+        end = from_microseconds((self.end_ms + self._shift_ms) * 1000)
+        began = time.thread_time()
+        reports = [*map(self._broker.publish, documents), self._broker.advance(end)]
+        seconds = time.thread_time() - began
+        self._shift_ms += self._length_ms
+        assert not any(each.dead_letters for each in reports)
+        return [notification for report in reports for notification in report], seconds

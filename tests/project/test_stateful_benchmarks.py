@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 from benchmarks import optional_conditions, stateful
 from benchmarks.esper import beside_esper
-from benchmarks.operators import OPERATORS, Operator
+from benchmarks.operators import OPERATORS, Operator, Passes, broker_of
 
 from tests.support.oracles.esper import Esper
 
@@ -15,6 +17,14 @@ def test_near_misses_add_no_notifications(operator: Operator) -> None:
     many, few, ratio = stateful.shared(operator, 300, customers=30, rounds=1)
     assert many.details["notifications"] == few.details["notifications"] > 0
     assert ratio.name == f"{operator.name}, 300 against 3"
+
+
+@pytest.mark.parametrize("operator", OPERATORS, ids=lambda each: each.name)
+def test_single_calls_have_the_answers_of_a_batch(operator: Operator) -> None:
+    queries = (operator.text(f"[customer = 'c{number}']", *operator.typical(Random(number))) for number in range(20))
+    passes = Passes(broker_of(queries), operator.events(20, 120))
+    in_batch = [(row["subscription_id"], tuple(row["documents"])) for row in passes.run()[0].to_pylist()]
+    assert sorted((each.subscription_id, each.documents) for each in passes.run_singly()[0]) == sorted(in_batch) != []
 
 
 def test_optional_conditions_take_at_most_twice_the_state_of_the_padded_form() -> None:
