@@ -386,7 +386,8 @@ class Batches:
             found.letters += (each for each in given if isinstance(each, DeadLetter))
         if not has_joins:
             if chunk:
-                found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
+                arguments = (chunk, None, now, threads, view, shares, routes)
+                found.add_matches(self.match(*arguments, name=lambda row: chunk[row].document_id), chunk)
             return
         if hold is not None and not is_last:
             hold.hold()

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import warnings
 from collections import OrderedDict
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from types import MappingProxyType
 
@@ -16,6 +17,8 @@ import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, Fields, JoinSettings, Limits
 from sardonyx.errors import CastError, NotWellFormedError, SettingsError
+from sardonyx.joins.rebuilt import RebuiltState, Settled
+from sardonyx.model import to_microseconds
 from sardonyx.system.arrays import _from_buffers
 
 ORDER = "<order id='7'><total>9.5</total></order>"
@@ -118,6 +121,24 @@ def test_fields_are_missing_only_if_many_documents_have_none_of_them(broker):
 def test_a_misread_value_is_warned_of_once(broker):
     (warning,) = warnings_of(broker, [ORDER, *["<order id='007'/>"] * 3], FIELDS)
     assert warning.startswith("field 'id': a number lost its leading zeros")
+
+
+def test_text_with_a_lone_surrogate_is_no_sample_for_the_search_of_a_mistake(broker):
+    broker.register("pair", "/x[@id->a] FOLLOWED BY{a = b, 1 h} /y[@id->b]", language="xscl")
+    assert len(broker.publish_many(["<a>\ud800</a>"] * 10).dead_letters) == 10
+
+
+def test_a_rebuilt_state_answers_for_its_join_in_single_calls(broker):
+    query = "/order[@id->a] NOT FOLLOWED BY{a = b, 1 h} /ship[@id->b]"
+    replayed, start = Broker(), datetime(2026, 1, 1, tzinfo=UTC)
+    for each in (broker, replayed):
+        each.register("late", query, language="xscl")
+    for name, key in (("shipped", 7), ("forgotten", 8)):
+        replayed.publish(f"<order id='{key}'/>", document_id=name, timestamp=start)
+    broker.joins.attach(RebuiltState(replayed.joins, {"late": Settled(0)}, 10**12, to_microseconds(start)))
+    report = broker.publish("<ship id='7'/>", timestamp=start + timedelta(seconds=1), fields={"id": "/*/@id"})
+    assert (len(report), report.fields) == (0, {"id": "7"})
+    assert [each.document_id for each in broker.advance(timedelta(hours=2))] == ["forgotten"]
 
 
 def test_the_settings_of_keywords_are_those_that_they_stand_for():

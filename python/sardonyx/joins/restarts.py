@@ -11,6 +11,7 @@ from sardonyx import _core
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.setting_values import JoinValues
 from sardonyx.subscriptions.cautions import caution
+from sardonyx.system.arrays import scalar_of
 
 __all__ = ["changed_joins", "dropped_state_warnings", "join_ids", "meanings", "restart_warnings", "saved_join_count"]
 
@@ -24,7 +25,8 @@ def join_ids(table: pa.Table) -> list[str]:
     if "language" not in table.column_names:
         return []
     ids = table.column("id" if "id" in table.column_names else "subscription_id")
-    return list(ids.filter(pc.equal(table.column("language").cast(pa.string()), "xscl")).drop_null().to_pylist())
+    is_join = pc.equal(table.column("language").cast(pa.string()), scalar_of("xscl", pa.string()))
+    return list(ids.filter(is_join).drop_null().to_pylist())
 
 
 def meanings(index: _core.Index, ids: Iterable[str]) -> dict[str, bytes]:

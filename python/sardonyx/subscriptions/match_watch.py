@@ -9,7 +9,7 @@ lazy import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.losses import LossLog
-from sardonyx.model import Document
+from sardonyx.model import Document, is_unicode
 from sardonyx.setting_values import LimitValues
 from sardonyx.subscriptions.likely_causes import SAMPLE_BYTES, Cause, Sample, likely_causes, misplaced_paths
 
@@ -60,7 +60,11 @@ class MatchWatch:
 
     def see_documents(self, documents: Sequence[Document], *, has_matched: bool) -> None:
         """Note the answer for some documents."""
-        samples = (Sample(each.payload, each.stream) for each in documents[:_FIRST_DOCUMENTS] if each.payload)
+        samples = (
+            Sample(each.payload, each.stream)
+            for each in documents[:_FIRST_DOCUMENTS]
+            if each.payload and (isinstance(each.payload, bytes) or is_unicode(each.payload))
+        )
         lacks_stream = any(document.stream is None for document in documents)
         self._see(samples, len(documents), lacks_stream=lacks_stream, has_matched=has_matched)
 
