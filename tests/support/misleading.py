@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from sardonyx.settings import Limits
+from sardonyx.setting_values import LimitValues
 
 _FOLDERS = tuple(
     f"tests/{name}/"
@@ -20,7 +20,7 @@ _FOLDERS = tuple(
 )
 _GENERATORS = re.compile(r"(?m)^from tests\.support\.(generators\b|oracles\.lookups import .*random_filter)")
 _VARIABLE = "SARDONYX_LIMITS__ALLOW_MISLEADING_QUERIES"
-_for_core = Limits.for_core
+_for_core = LimitValues.for_core
 
 
 @cache
@@ -38,7 +38,9 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     os.putenv(_VARIABLE, "true")
     try:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(Limits, "for_core", lambda limits: _for_core(limits) | {"allow_misleading_queries": True})
+            patch.setattr(
+                LimitValues, "for_core", lambda limits: _for_core(limits) | {"allow_misleading_queries": True}
+            )
             return (yield)
     finally:
         os.unsetenv(_VARIABLE)
