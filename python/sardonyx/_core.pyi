@@ -90,6 +90,23 @@ type Matcher = Literal["inverted", "xpush", "naive"]
 type Strategy = Literal["naive", "F", "FW", "FWR", "shared"]
 type Schema = tuple[Mapping[str, Sequence[str]], Sequence[Sequence[str]]]
 """Of a DTD: the elements that each element may contain, and chains of siblings in their order."""
+type Letter = tuple[str, str, str | None, str | None, int | None, int | None, int | None]
+"""The first fields of a `DeadLetter`. Only the error of a deadline has a document id."""
+type FieldAnswer = tuple[dict[str, Any], list[tuple[str, str]], list[str]]
+"""The values of fields by name, the kind and the message of each error, and the notes for `FieldTally`."""
+type IdBasis = tuple[str, str | None]
+"""See `NotificationIds.basis`."""
+type Names = tuple[str, IdBasis]
+"""The id of a document, and what the ids of its notifications depend on."""
+type DerivedRow = tuple[int, str, str, int, str, int]
+"""A row of `JoinOutput.derived`."""
+type JoinRest = tuple[list[DerivedRow], list[Letter], int, list[tuple[Any, str]], View, int]
+"""The fields of `JoinOutput` from `derived` to `view`, with tuples in place of tables, and the moment of the call."""
+type Answer = tuple[list[Any], list[Letter] | None, FieldAnswer | None, JoinRest | None]
+"""For one document: its notifications, its errors if it has any, its fields, and what else joins have to report.
+
+A notification is a tuple with the fields of `Notification`. Those of filters and transformations come first, by id.
+"""
 
 @type_check_only
 class ErrorFields(TypedDict):
@@ -380,6 +397,19 @@ class Index:
         sharing: int = 1,
     ) -> list[tuple[str, str | None]]:
         """As `match`, with what each transformation made, by the subscriptions of a moment."""
+    def answer(
+        self,
+        payload: bytes | str,
+        stream: str | None,
+        arrival_us: int | None,
+        names: Names | None,
+        matcher: Matcher,
+        hits: bool,
+        fields: FieldReader | None,
+        view: View,
+        sharing: int,
+    ) -> Answer:
+        """As `match_batch`, for one document and without Arrow. Without `names`, ids stand for the notifications."""
     def match_nodes(
         self,
         payload: bytes | str,
@@ -593,7 +623,7 @@ class TimeZone:
 
 @final
 class FieldReader:
-    """Reads typed fields for `Index.match_batch`.
+    """Reads typed fields for `Index.match_batch` and `Index.answer`.
 
     Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id. The id
     of a struct's member is `struct.member`. By id, `notations` has the formats, the time zone, the decimal mark, the
@@ -881,6 +911,23 @@ class JoinState:
 
         The keys are the fields of `sardonyx.joins.output.JoinOutput`.
         """
+    def publish_one(
+        self,
+        index: Index,
+        payload: bytes | str,
+        stream: str | None,
+        now_us: int | None,
+        names: Names,
+        matcher: Matcher,
+        hits: bool,
+        fields: FieldReader | None,
+        place: int,
+        timing: tuple[int | None, int, bool, int],
+    ) -> Answer:
+        """As `publish` with `matching`, for one document and without Arrow.
+
+        `timing` is a `sardonyx.joins.reception.Timing`. A document whose id is not Unicode is matched, but not joined.
+        """
     def count(
         self,
         index: Index,
@@ -926,6 +973,10 @@ class JoinState:
         stream_sets: Sequence[int] | None = None,
     ) -> dict[str, Any]:
         """See `JoinEngine.advance`. The answer is as of `publish`."""
+    def advance_rows(
+        self, index: Index, time_us: int, now_us: int, stream_sets: Sequence[int] | None
+    ) -> tuple[list[Any], JoinRest | None]:
+        """As `advance`, without Arrow: the first and the last member of an `Answer`."""
     def pause(
         self,
         index: Index,
@@ -1194,8 +1245,8 @@ def upgrade_placements(index: Index, numbering: int, state: bytes | None) -> byt
 def upgrade_witnesses(index: Index, numbering: int, witnesses: Sequence[bytes]) -> list[bytes]:
     """The witnesses of each document of such a batch, for an `index` that has its placements."""
 
-def document_notification_ids(document_id: bytes, subscription_ids: Sequence[str]) -> list[str]:
-    """Like `notification_ids`, for one document whose id is given in UTF-8."""
+def document_notification_ids(basis: IdBasis, subscription_ids: Sequence[str]) -> list[str]:
+    """Like `notification_ids`, for one document. Its id may have lone surrogates."""
 
 def notification_ids(document_ids: Any, subscription_ids: Any) -> Any:
     """The `notification_id` of each pair, as an Arrow string array.

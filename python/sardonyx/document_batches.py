@@ -12,19 +12,16 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Protocol
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.fields import Fields
 from sardonyx.inputs import payloads
-from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.repair import Repairer
-from sardonyx.joins.batches import BatchTables, DerivedMatches
 from sardonyx.joins.broker_clock import BrokerClock
 from sardonyx.joins.declared_times import ALL_STREAMS
-from sardonyx.joins.due import advance_each
 from sardonyx.joins.engine import JoinEngine, Matching
 from sardonyx.joins.file_times import FileTimes
 from sardonyx.joins.iterator_holds import IteratorHold, IteratorHolds
@@ -34,9 +31,12 @@ from sardonyx.losses import LossLog
 from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, PublishReport, PublishTables
-from sardonyx.settings import BrokerSettings, MatcherName
+from sardonyx.setting_values import BrokerValues, MatcherName
 from sardonyx.subscriptions.match_watch import MatchWatch
-from sardonyx.subscriptions.unreadable import Search
+lazy from sardonyx.inputs.columns import DocumentColumns
+lazy from sardonyx.joins.batches import BatchTables, DerivedMatches
+lazy from sardonyx.joins.due import advance_each
+lazy from sardonyx.subscriptions.unreadable import Search
 
 __all__ = ["Batches", "Routes", "documents_at_once", "processors"]
 
@@ -164,10 +164,7 @@ class _Report:
         first = len(self._notifications)
         for rows, tables in derived:
             self.add_tables(tables, joined.derived[rows], {})
-        if marks := joined.derived_uncertainties():
-            self._notifications[first:] = [
-                replace(found, uncertainty=marks.get(found.document_id)) for found in self._notifications[first:]
-            ]
+        self._notifications[first:] = joined.with_uncertainties(self._notifications[first:])
 
     def report(self, documents: int) -> PublishReport:
         found = (tuple(self._notifications), tuple(self.letters))
@@ -180,7 +177,7 @@ class Batches:
     def __init__(
         self,
         engine: JoinEngine,
-        settings: BrokerSettings,
+        settings: BrokerValues,
         repairer: Repairer,
         matcher: MatcherName,
         losses: LossLog,
@@ -189,13 +186,13 @@ class Batches:
         self._settings = settings
         self._file_times = file_times
         self.holds = IteratorHolds(engine)
-        self._unreturned: deque[PublishReport] = deque()
+        self.unreturned: deque[PublishReport] = deque()
         """The results of calls that ended in an exception. Joins would not give them a second time."""
         self._index, self._engine = engine.index, engine
-        self._reception = Reception(settings.joins, dates_all_streams=ALL_STREAMS in engine.settings)
+        self.reception = Reception(settings.joins, dates_all_streams=ALL_STREAMS in engine.settings)
         self._repairer, self._matcher = repairer, matcher
         self._threads, self._limits = settings.threads, settings.limits
-        self._clock = BrokerClock(engine, self._reception, settings.joins)
+        self.clock = BrokerClock(engine, self.reception, settings.joins)
         self._losses = losses
         self.watch = MatchWatch(engine.index, settings.limits, losses)
 
@@ -299,7 +296,7 @@ class Batches:
         try:
             if together or isinstance(documents, Sequence):
                 given = list(items)
-                is_one_unit = together is not False and given and self._joins(self._index.view())
+                is_one_unit = together is not False and given and self.joins(self._index.view())
                 length = len(given) if is_one_unit else _PUBLISH_DOCUMENTS
                 for start in range(0, len(given), length):
                     publish(given[start : start + length], None)
@@ -310,7 +307,7 @@ class Batches:
         except BaseException as error:
             report = found.report(0)
             if self._engine.has_joined and (report.notifications or report.dead_letters):
-                self._unreturned.append(report)
+                self.unreturned.append(report)
                 error.add_note("the next call that publishes or advances returns the notifications so far")
             raise
 
@@ -382,18 +379,19 @@ class Batches:
         # Everything is matched and joined with the subscriptions of one moment.
         view = self._index.view()
         now = datetime.now(UTC)
-        if has_joins := bool(chunk) and self._joins(view):
+        if has_joins := bool(chunk) and self.joins(view):
             chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
             chunk = self._file_times.dated(chunk)
         if len(chunk) < len(given):
             found.letters += (each for each in given if isinstance(each, DeadLetter))
         if not has_joins:
             if chunk:
-                found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
+                arguments = (chunk, None, now, threads, view, shares, routes)
+                found.add_matches(self.match(*arguments, name=lambda row: chunk[row].document_id), chunk)
             return
         if hold is not None and not is_last:
             hold.hold()
-        arrived = self._clock.checked(self._reception.receive(chunk, now))._replace(places=found.ids.places(chunk))
+        arrived = self.clock.checked(self.reception.receive(chunk, now))._replace(places=found.ids.places(chunk))
         output = self._join(arrived, together, threads, shares, routes)
         if hold is not None and hold.has_yielded and "late_document" in output.errors["kind"].to_pylist():
             found.doubt_deadlines()
@@ -417,7 +415,7 @@ class Batches:
         self._engine.has_joined = True
         for start in range(0, len(documents), _PUBLISH_DOCUMENTS):
             found, part = _Report(ids), documents[start : start + _PUBLISH_DOCUMENTS]
-            output = self._join(arrived := self._reception.receive(part, datetime.now(UTC)), False, None, shares)
+            output = self._join(arrived := self.reception.receive(part, datetime.now(UTC)), False, None, shares)
             matches, errors = self._repairer.advised(output.matched, arrived.payloads, arrived.texts)
             found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, None, shares))
             tables = payloads.collect([(0, (matches, errors))], {})
@@ -429,11 +427,11 @@ class Batches:
         """As `Broker.publish_batch`."""
         table = self._document_columns(documents, makes_ids=True)
         found = BatchTables(ids, self._settings.hits)
-        is_one_unit = together and table.num_rows > 0 and self._joins(self._index.view())
+        is_one_unit = together and table.num_rows > 0 and self.joins(self._index.view())
         for rows in [table] if is_one_unit else _slices(table):
-            view, arrived = self._index.view(), self._reception.receive_table(rows)
-            if self._joins(view):
-                arrived = self._clock.checked(arrived)
+            view, arrived = self._index.view(), self.reception.receive_table(rows)
+            if self.joins(view):
+                arrived = self.clock.checked(arrived)
                 repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads), arrived.trees)
                 arrived = arrived._replace(payloads=repaired, trees=None) if repairs else arrived
                 output = self._join(arrived, together, threads)
@@ -472,35 +470,29 @@ class Batches:
             hits=self._settings.hits,
         )
 
-    def advance(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishReport:
-        """As `Broker.advance`."""
-        found, now_us = _Report(ids), to_microseconds(datetime.now(UTC))
-        outputs = self._advanced(target, now_us)
-        self._add_unreturned(found)
-        for output in outputs:
-            found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
-        return found.report(0)
-
     def advance_tables(self, target: datetime | timedelta | None, ids: NotificationIds) -> PublishTables:
         """As `Broker.advance_batch`."""
         found = BatchTables(ids, self._settings.hits)
         now_us = to_microseconds(datetime.now(UTC))
-        outputs = self._advanced(target, now_us)
+        advances = self.clock.advances(target)
+        outputs = [self._engine.advance(time_us, now_us, stream_sets=stream_sets) for time_us, stream_sets in advances]
         self._add_unreturned(found)
         for output in outputs:
             found.add_joined(output, None, self._match_derived(output, now_us, None))
         return found.report(0)
 
-    def _advanced(self, target: datetime | timedelta | None, now_us: int) -> list[JoinOutput]:
-        advances = self._clock.advances(target)
-        return [self._engine.advance(time_us, now_us, stream_sets=stream_sets) for time_us, stream_sets in advances]
+    def take_unreturned(self) -> Iterator[PublishReport]:
+        """Remove the `unreturned` results, oldest first."""
+        with suppress(IndexError):  # another thread was quicker
+            while self.unreturned:
+                yield self.unreturned.popleft()
 
     def _add_unreturned(self, found: _Report | BatchTables) -> None:
-        while self._unreturned:
-            with suppress(IndexError):  # another thread was quicker
-                found.add_report(self._unreturned.popleft())
+        for report in self.take_unreturned():
+            found.add_report(report)
 
-    def _joins(self, view: _core.View) -> bool:
+    def joins(self, view: _core.View) -> bool:
+        """Whether documents go to the join state: they do from the first on that is published to a join."""
         self._engine.has_joined = self._engine.has_joined or view.joins > 0
         return self._engine.has_joined
 

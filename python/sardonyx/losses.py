@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx.errors import DocumentError
 from sardonyx.model import JOIN_ERRORS, DeadLetter
@@ -112,6 +112,11 @@ class LossLog:
         if letters and self._untold:
             errors = ((each.kind, each.subscription_id) for each in letters)
             self._by_kind(errors, letters.__getitem__, "PublishReport.dead_letters")
+
+    def field_letters(self, letters: Sequence[DeadLetter]) -> None:
+        """Log the dead letters that a `PublishReport` has for its fields."""
+        if letters:
+            self._loss("field", len(letters), letters[0], "PublishReport.dead_letters")
 
     def unstored(self, letters: Sequence[DeadLetter]) -> None:
         """Log the dead letters that a store has added to the dead letters of its publisher."""

@@ -6,9 +6,10 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from datetime import datetime, time
+from itertools import repeat
 from typing import Any, NamedTuple
 
-import pyarrow as pa
+lazy import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.inputs.given_times import as_text, in_zone, is_local
@@ -20,15 +21,18 @@ from sardonyx.joins.declared_times import (
     time_zones,
     with_time_zones,
 )
-from sardonyx.joins.output import TIME_WARNINGS, JoinOutput, JoinWarning, WarningLog
+from sardonyx.joins.output import TIME_WARNINGS, Joined, JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
-from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
-from sardonyx.joins.reception import Arrived
-from sardonyx.model import to_microseconds
+from sardonyx.joins.reception import Arrived, Timing
+from sardonyx.model import Notification, to_microseconds
+from sardonyx.notification_objects import from_rows, letters_of
+from sardonyx.setting_values import MatcherName
+lazy from sardonyx.joins.rebuilt import RebuiltState, combined, main_part, pack, unpack
 
 __all__ = [
     "JoinEngine",
     "Matching",
+    "Objects",
     "Pause",
     "StreamSet",
     "core_state",
@@ -47,6 +51,9 @@ _FOR_OWNERS = (
 )
 _MANY_PATTERNS = 100
 _UNLIMITED = 2**62
+
+type Objects = tuple[Joined, _core.View]
+"""What a call has led to, and the subscriptions of its moment."""
 
 
 def warn_of_separate_patterns(before: int, index: _core.Index) -> None:
@@ -265,6 +272,30 @@ class JoinEngine:
             _, found = _core.join_in_step(states, readers, *arrived.columns, *reception, _UNLIMITED, _UNLIMITED, *marks)
             answers += (found[number] for number in range(len(states)))
         return self._joined(answers)
+
+    def advance_objects(self, time_us: int, now_us: int, stream_sets: Sequence[int] | None) -> Objects | None:
+        """As `advance`, with Python objects; None if there are none. It needs Arrow only for `rebuilt` states."""
+        if self.follow_index():
+            output = self.advance(time_us, now_us, stream_sets=stream_sets)
+            return output.objects(now_us), output.view or self.index.view()
+        rows, rest = self._state.advance_rows(self.index, time_us, now_us, stream_sets)
+        if rest is not None:
+            return self.objects(from_rows(rows), rest, None)
+        return (Joined.of(from_rows(rows), (), (), (), 0), self.index.view()) if rows else None
+
+    def join_one(
+        self, payload: bytes | str, stream: str | None, now_us: int | None, names: _core.Names, matcher: MatcherName,
+        hits: bool, fields: _core.FieldReader | None, place: int, timing: Timing,
+    ) -> _core.Answer:  # fmt: skip
+        """`join` for one document and an engine without `rebuilt` states. Give the answer's `JoinRest` to `objects`."""
+        return self._state.publish_one(self.index, payload, stream, now_us, names, matcher, hits, fields, place, timing)
+
+    def objects(self, notifications: list[Notification], rest: _core.JoinRest, document_id: str | None) -> Objects:
+        """What one document or an advance has led to. Its warnings are logged."""
+        derived, errors, repetitions, warnings, view, now_us = rest
+        if warnings:
+            self._warn([JoinWarning(*each) for each in warnings])
+        return Joined.of(notifications, derived, repeat(now_us), letters_of(errors, document_id), repetitions), view
 
     def join_witnesses(self, witnesses: pa.Table, arrival_us: int | None) -> JoinOutput:
         """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`.

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-import pyarrow as pa
-import pyarrow.compute as pc
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.joins.engine import JoinEngine
-from sardonyx.settings import JoinSettings
+from sardonyx.setting_values import JoinValues
 from sardonyx.subscriptions.cautions import caution
+from sardonyx.system.arrays import scalar_of
 
 __all__ = ["changed_joins", "dropped_state_warnings", "join_ids", "meanings", "restart_warnings", "saved_join_count"]
 
@@ -24,7 +25,8 @@ def join_ids(table: pa.Table) -> list[str]:
     if "language" not in table.column_names:
         return []
     ids = table.column("id" if "id" in table.column_names else "subscription_id")
-    return list(ids.filter(pc.equal(table.column("language").cast(pa.string()), "xscl")).drop_null().to_pylist())
+    is_join = pc.equal(table.column("language").cast(pa.string()), scalar_of("xscl", pa.string()))
+    return list(ids.filter(is_join).drop_null().to_pylist())
 
 
 def meanings(index: _core.Index, ids: Iterable[str]) -> dict[str, bytes]:
@@ -40,7 +42,7 @@ def restart_warnings(index: _core.Index, before: Mapping[str, bytes]) -> list[st
 
 def changed_joins(before: _core.Index, after: _core.Index) -> list[str]:
     """The joins that both indexes have, but with different meanings."""
-    former, later = (JoinEngine(index, JoinSettings().for_core(), cost_limit=1) for index in (before, after))
+    former, later = (JoinEngine(index, JoinValues().for_core(), cost_limit=1) for index in (before, after))
     return later.restore(former.save())[0]
 
 

@@ -1,5 +1,6 @@
 //! `Index`: a population of subscriptions and its matchers.
 
+mod answer;
 mod batch;
 pub(crate) mod conversion_errors;
 mod explanations;
@@ -10,6 +11,7 @@ pub(crate) mod parts;
 mod relative_paths;
 mod statistics;
 
+pub(crate) use self::answer::Names;
 pub(crate) use self::matching::{Also, ROW_SIZE};
 
 use self::batch::Batch;
@@ -544,6 +546,28 @@ impl Index {
     ) -> PyResult<Named<'py>> {
         let matcher = Matcher::named(matcher)?;
         Ok(work(py, || self.answers(&view.0, &payload, stream, arrival_us, Some(matcher), sharing))?.named(py))
+    }
+
+    #[allow(clippy::too_many_arguments)] // they are Python's
+    fn answer<'py>(
+        &self,
+        py: Python<'py>,
+        payload: Payload,
+        stream: Option<&str>,
+        arrival_us: Option<i64>,
+        names: Option<Names<'py>>,
+        matcher: &str,
+        hits: bool,
+        fields: Option<&FieldReader>,
+        view: &View,
+        sharing: u64,
+    ) -> PyResult<Bound<'py, PyTuple>> {
+        let matcher = Matcher::named(matcher)?;
+        let also = Also { routing: None, fields, checker: None, joins: None, hits };
+        let input = payload.input(stream, arrival_us);
+        let answer = work(py, || Ok(self.answer_one(&view.0, input, matcher, sharing, also).0))?;
+        let (matches, letters, fields) = answer.into_python(py, names.as_ref(), fields)?;
+        (matches, letters, fields, py.None()).into_pyobject(py)
     }
 
     #[pyo3(signature = (payload, stream=None, matcher="inverted", node_limit=1000, arrival_us=None))]
