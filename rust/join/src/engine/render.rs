@@ -1,10 +1,12 @@
 //! Builds the XML of a notification.
 //!
-//! The original documents are gone, but each tuple has the text of its root. The default result concatenates those
-//! texts. For a constructor after `SELECT`, they are parsed again as the children of one element. Nodes are numbered in
-//! document order, so an output node is found at the same offset from its root as in the original.
+//! The original documents are gone, but each tuple has as much of its root as results read (`extract/texts.rs`). The default
+//! result concatenates those texts. For a constructor after `SELECT`, they are parsed again as the children of one element.
+//! Nodes are numbered in document order, so an output node is found by its offset from its root in the original.
 
+use crate::extract::texts::KeptOffsets;
 use crate::plan::budget::{Budget, Payer};
+use crate::plan::scratch::RootText;
 use crate::plan::subscription::{ResultTemplate, Subscription};
 use crate::state::results::query_result::{QueryResult, ResultDocument};
 use sardonyx_document::{Document, Limits, NodeId, Serializer, parse_str};
@@ -29,8 +31,27 @@ pub(super) const PARSED_BYTES_PER_UNIT: usize = 2;
 #[derive(Debug)]
 pub(super) struct ResultRenderer {
     now: i64,
-    /// The lists of root texts that were parsed recently, each with its document.
-    parsed: Vec<(Vec<Arc<str>>, Document)>,
+    /// The most recent come last.
+    parsed: Vec<ParsedRoots>,
+}
+
+/// The root texts of a result as one document.
+#[derive(Debug)]
+struct ParsedRoots {
+    document: Document,
+    /// Each text, with its element in the document.
+    roots: SmallVec<(Arc<str>, NodeId, KeptOffsets), 2>,
+}
+
+impl ParsedRoots {
+    /// Finds a node of the original document of one block.
+    fn node(&self, documents: &[ResultDocument], block: usize, original: NodeId) -> Option<NodeId> {
+        let own = documents.get(block).filter(|own| own.text.is_some())?;
+        let (_, element, offsets) =
+            self.roots.get(documents[..block].iter().filter(|other| other.text.is_some()).count())?;
+        let node = element.checked_add(offsets.get(original.checked_sub(own.root)?)?)?;
+        ((node as usize) < self.document.len()).then_some(node)
+    }
 }
 
 impl ResultRenderer {
@@ -59,14 +80,15 @@ impl ResultRenderer {
                 Ok(Some(crossing.default_xml(names)).filter(|out| is_paid(out.len())))
             }
             (ResultTemplate::Constructed { constructor, .. }, Some((crossing, names))) => {
-                let Some(document) = self.parse_roots(result, budget, payer)? else { return Ok(None) };
+                let Some(parsed) = self.parse_roots(result, budget, payer)? else { return Ok(None) };
                 let values = crossing
                     .constructor_values(names)
                     .into_iter()
                     .map(|text| Item::Atomic(Atomic::Untyped(text.into())));
-                run_constructor(constructor, document, values, budget, payer)
+                run_constructor(constructor, &parsed.document, values, budget, payer)
             }
             (ResultTemplate::Roots, None) => {
+                texts().all(RootText::is_whole).then_some(()).ok_or_else(missing_node)?;
                 let length = texts().map(|text| text.xml.len()).sum::<usize>() + 2 * RESULT_ELEMENT.len() + 5;
                 if !is_paid(length) {
                     return Ok(None);
@@ -77,25 +99,13 @@ impl ResultRenderer {
                 out.extend(["</", RESULT_ELEMENT, ">"]);
                 Ok(Some(out))
             }
-            (ResultTemplate::Constructed { constructor, blocks }, None) => {
-                let Some(document) = self.parse_roots(result, budget, payer)? else { return Ok(None) };
-                let roots: SmallVec<NodeId, 4> = document.children(document.root_element()).collect();
-                let nodes = result.nodes.iter().zip(blocks).map(|(node, block)| {
-                    let block = usize::from(*block);
-                    let ResultDocument { root, text, .. } = result.documents.get(block)?;
-                    // A wrapped root is the first node inside its wrapper.
-                    let wrapping = u32::from(text.as_ref().is_some_and(|text| text.is_wrapped));
-                    let node = (roots.get(block)? + wrapping).checked_add(node.checked_sub(*root)?)?;
-                    ((node as usize) < document.len()).then_some(node)
-                });
+            (ResultTemplate::Constructed { constructor, blocks, .. }, None) => {
+                let Some(parsed) = self.parse_roots(result, budget, payer)? else { return Ok(None) };
+                let outputs = result.nodes.iter().zip(blocks);
+                let nodes = outputs.map(|(node, block)| parsed.node(&result.documents, usize::from(*block), *node));
                 // A restored state may lack the text, or be damaged if its format has no checksum.
-                let nodes = nodes.collect::<Option<Vec<NodeId>>>().ok_or_else(|| {
-                    TransformError::dynamic(
-                        "SDXJ0001",
-                        "the restored join state lacks a node of this result".to_owned(),
-                    )
-                })?;
-                run_constructor(constructor, document, nodes.into_iter().map(Item::Node), budget, payer)
+                let nodes = nodes.collect::<Option<Vec<NodeId>>>().ok_or_else(missing_node)?;
+                run_constructor(constructor, &parsed.document, nodes.into_iter().map(Item::Node), budget, payer)
             }
         }
     }
@@ -106,33 +116,40 @@ impl ResultRenderer {
         result: &QueryResult,
         budget: &mut Budget,
         payer: &Payer,
-    ) -> Result<Option<&Document>, TransformError> {
-        let texts = || result.documents.iter().filter_map(|document| document.text.as_ref()).map(|text| &text.xml);
-        let is_cached = |(read, _): &(Vec<Arc<str>>, Document)| {
-            read.len() == texts().count() && read.iter().zip(texts()).all(|(read, text)| Arc::ptr_eq(read, text))
+    ) -> Result<Option<&ParsedRoots>, TransformError> {
+        let texts = || result.documents.iter().filter_map(|document| document.text.as_ref());
+        let is_cached = |ParsedRoots { roots, .. }: &ParsedRoots| {
+            roots.len() == texts().count()
+                && roots.iter().zip(texts()).all(|((read, ..), text)| Arc::ptr_eq(read, &text.xml))
         };
         if let Some(position) = self.parsed.iter().rposition(is_cached) {
-            return Ok(Some(&self.parsed[position].1));
+            return Ok(Some(&self.parsed[position]));
         }
-        let kept_bytes: usize = self.parsed.iter().flat_map(|(texts, _)| texts).map(|text| text.len()).sum();
+        let kept_bytes: usize = self.parsed.iter().flat_map(|parsed| &parsed.roots).map(|(text, ..)| text.len()).sum();
         if self.parsed.len() > MAX_PARSED || kept_bytes > MAX_PARSED_BYTES {
             self.parsed.clear();
         }
-        let length: usize = texts().map(|text| text.len()).sum();
+        let length: usize = texts().map(|text| text.xml.len()).sum();
         if !budget.cost.charge(payer.clone(), (length / PARSED_BYTES_PER_UNIT) as u64) {
             return Ok(None);
         }
         let mut source = String::with_capacity(length + 7);
         source.push_str("<r>");
-        texts().for_each(|text| source.push_str(text));
+        texts().for_each(|text| source.push_str(text.element()));
         source.push_str("</r>");
         let mut document = parse_str(&source, &internal_document_limits()).map_err(|error| {
             TransformError::dynamic("SDXJ0001", format!("what is kept of a document can not be read: {error}"))
         })?;
         document.set_now(self.now);
-        self.parsed.push((texts().cloned().collect(), document));
-        Ok(self.parsed.last().map(|(_, document)| document))
+        let elements = texts().zip(document.children(document.root_element()));
+        let roots = elements.map(|(text, element)| (text.xml.clone(), element, text.offsets())).collect();
+        self.parsed.push(ParsedRoots { document, roots });
+        Ok(self.parsed.last())
     }
+}
+
+fn missing_node() -> TransformError {
+    TransformError::dynamic("SDXJ0001", "the restored join state lacks a node of this result".to_owned())
 }
 
 /// Parser limits for XML that the engine has built itself, from documents that were within the user's limits.

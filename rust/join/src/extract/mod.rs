@@ -6,6 +6,8 @@
 pub(crate) mod doubts;
 mod mentions;
 mod search;
+mod tasks;
+pub(crate) mod texts;
 mod thresholds;
 pub(crate) mod time_form;
 pub mod value_text;

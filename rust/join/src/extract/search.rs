@@ -7,9 +7,11 @@
 
 use super::doubts::find_doubts;
 use super::mentions::{MentionKeys, mention_keys};
+use super::tasks::Tasks;
+use super::texts::{RootTexts, add_texts};
 use super::value_text::ValueText;
 use super::variants::TestSearch;
-use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
+use super::witnesses::{Binding, PublishedDocument, Witness, WitnessValue, Witnesses, normalized};
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
 use crate::plan::parts::{MentionPaths, OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
 use crate::plan::patterns::bounds::{Dimension, Measures};
@@ -19,7 +21,7 @@ use crate::plan::patterns::thresholds::AncestorMeasures;
 use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
-use crate::plan::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
+use crate::plan::scratch::{BufferRanges, Scratch, SearchBuffers, SearchTarget};
 use crate::plan::streams::root_paths::RootPathList;
 use crate::plan::variants::VariantId;
 use crate::plan::variants::index::filter_name;
@@ -48,21 +50,23 @@ const COPIED_ROOT_COST: u64 = 18;
 const COPIED_VALUE_COST: u64 = 7;
 /// The fixed cost of evaluating a path.
 const PATH_COST: u64 = 10;
-const COPIED_BYTES_PER_UNIT: usize = 8;
+pub(super) const COPIED_BYTES_PER_UNIT: usize = 8;
 /// With at most this many targets, walking a simple path again is cheaper than caching its nodes.
 const FEW_PATTERN_NODES: usize = 16;
 /// Stands for the key of a call of `sx:mentions` that has none, at a node that other joins need.
 const NO_KEY: Range<usize> = usize::MAX..usize::MAX;
 
 /// Extracts the witnesses of a document. `schedule` searches the targets, and chooses their order and allowances. A
-/// filter that exceeds `filter_budget` still makes its pattern node a target. With `texts`, roots are serialised.
+/// filter that exceeds `filter_budget` still makes its pattern node a target. With `texts`, `schedule` is then called again, to
+/// serialise the roots.
 pub(super) fn search<'d>(
     population: &Population,
     worker: &mut Worker,
     published: PublishedDocument<'d>,
     texts: Option<&mut RootTexts>,
     filter_budget: &mut u64,
-    schedule: impl FnOnce(&mut DocumentSearch<'_>),
+    excluded_variants: Option<Arc<BTreeSet<VariantId>>>,
+    mut schedule: impl FnMut(&mut dyn Tasks),
 ) -> Witnesses<'d> {
     let limit = *filter_budget;
     let mut root_paths = RootPathList::new();
@@ -72,12 +76,13 @@ pub(super) fn search<'d>(
         return Witnesses { root_paths, ..Witnesses::default() };
     }
     let document = published.document;
-    let (path_cache, read_nodes, roots, verbatim_cache) = Default::default();
+    let (path_cache, read_nodes, verbatim_cache) = Default::default();
     // Tests have a budget of their own, since the filters may have used up theirs.
     let pattern_nodes = buffers.targets.iter().map(|target| &population.parts().pattern_nodes[target.pattern_node]);
     let test_count: usize = pattern_nodes.map(|node| node.test_operands().len().max(1)).sum();
-    let tests =
+    let mut tests =
         TestSearch::new(population, (document, symbols), measures, (limit, limit / (2 * test_count as u64 + 1)));
+    tests.excluded = excluded_variants;
     let mut search = DocumentSearch {
         population,
         document,
@@ -85,17 +90,18 @@ pub(super) fn search<'d>(
         evaluator: None,
         path_cache,
         read_nodes,
-        roots,
         verbatim_cache,
         tests,
         has_tests: false,
         buffers,
-        texts,
         remaining: 0,
         unfindable_names: Vec::new(),
     };
     schedule(&mut search);
     let mut witnesses = search.witnesses(document);
+    if let Some(known) = texts {
+        add_texts(population, document, &mut witnesses, (known, &mut search.buffers.xml), schedule);
+    }
     witnesses.root_paths = root_paths;
     witnesses.remarks.unfindable_names = std::mem::take(&mut search.unfindable_names);
     search.buffers.clear();
@@ -193,7 +199,7 @@ fn ancestor_measures(population: &Population, buffers: &SearchBuffers, parent: O
 }
 
 /// The search of one document. A target has either all of its results in the buffers, or none.
-pub(super) struct DocumentSearch<'s> {
+struct DocumentSearch<'s> {
     population: &'s Population,
     document: &'s Document,
     symbols: &'s DocumentSymbols,
@@ -202,46 +208,55 @@ pub(super) struct DocumentSearch<'s> {
     /// Selected nodes by path and context node, since several pattern nodes may have the same path. Without this cache,
     /// an order whose 1,000 lines each match one subscriber's product takes nine times the work.
     path_cache: HashMap<(PathId, NodeId), Vec<NodeId>, FixedState>,
-    /// With many targets: the nodes that have been bound, the roots that have been serialised, and the verbatim
-    /// values by expression and node.
+    /// With many targets: the nodes that have been bound, and the verbatim values by expression and node.
     read_nodes: HashSet<NodeId, FixedState>,
-    roots: HashSet<NodeId, FixedState>,
     verbatim_cache: HashMap<(PathId, NodeId), Range<usize>, FixedState>,
     tests: TestSearch<'s>,
     /// Whether any target has a test.
     has_tests: bool,
     buffers: &'s mut SearchBuffers,
-    texts: Option<&'s mut RootTexts>,
     /// The rest of the current target's allowance.
     remaining: u64,
     /// See [`Remarks::unfindable_names`](super::witnesses::Remarks::unfindable_names).
     unfindable_names: Vec<PatternNodeId>,
 }
 
-impl<'s> DocumentSearch<'s> {
-    /// The number of targets.
-    pub(super) fn len(&self) -> usize {
+/// Each task searches for one target.
+impl Tasks for DocumentSearch<'_> {
+    fn len(&self) -> usize {
         self.buffers.targets.len()
     }
 
-    pub(super) fn exclude_variants(&mut self, ids: Option<Arc<BTreeSet<VariantId>>>) {
-        self.tests.excluded = ids;
-    }
-
-    pub(super) fn pattern_node(&self, at: usize) -> PatternNodeId {
+    fn pattern_node(&self, at: usize) -> PatternNodeId {
         self.buffers.targets[at].pattern_node
     }
 
-    /// Whether a target is still to be searched, and its parent is complete.
-    pub(super) fn is_ready(&self, at: usize) -> bool {
+    fn is_ready(&self, at: usize) -> bool {
         let SearchTarget { parent, found, .. } = &self.buffers.targets[at];
         found.is_none() && parent.is_none_or(|parent| self.buffers.targets[parent].found.is_some())
     }
 
-    pub(super) fn is_done(&self) -> bool {
-        self.buffers.targets.iter().all(|target| target.found.is_some())
+    fn run(&mut self, at: usize, allowance: u64) -> u64 {
+        self.remaining = allowance;
+        let (nodes, measures) = (self.buffers.nodes.len(), self.buffers.measures.len());
+        let verbatim_values = self.buffers.verbatim_values.len();
+        let is_found = self.find(at).is_some();
+        let buffers = &mut *self.buffers;
+        if is_found {
+            let (nodes, measures) = (nodes..buffers.nodes.len(), measures..buffers.measures.len());
+            let verbatim_values = verbatim_values..buffers.verbatim_values.len();
+            buffers.targets[at].found = Some(BufferRanges { nodes, measures, verbatim_values });
+        } else {
+            buffers.nodes.truncate(nodes);
+            buffers.measures.truncate(measures);
+            // Their text stays, because `verbatim_cache` may refer to it.
+            buffers.verbatim_values.truncate(verbatim_values);
+        }
+        allowance - self.remaining
     }
+}
 
+impl<'s> DocumentSearch<'s> {
     /// Returns the measures of each test of a pattern node, for all nodes in the buffer `selected`.
     fn measure_tests(&mut self, pattern_node: &PatternNode, path: &CompiledPath) -> Vec<Vec<Option<Measure>>> {
         let operands = &self.population.parts().operands;
@@ -255,32 +270,6 @@ impl<'s> DocumentSearch<'s> {
             .collect()
     }
 
-    /// Searches for one target, and returns the cost. If `allowance` is not enough, the partial results are dropped.
-    pub(super) fn search_target(&mut self, at: usize, allowance: u64) -> u64 {
-        self.remaining = allowance;
-        let (nodes, texts, measures) =
-            (self.buffers.nodes.len(), self.buffers.texts.len(), self.buffers.measures.len());
-        let verbatim_values = self.buffers.verbatim_values.len();
-        let is_found = self.find(at).is_some();
-        let buffers = &mut *self.buffers;
-        if is_found {
-            let (nodes, measures) = (nodes..buffers.nodes.len(), measures..buffers.measures.len());
-            buffers.targets[at].found = Some(BufferRanges {
-                nodes,
-                texts: texts..buffers.texts.len(),
-                measures,
-                verbatim_values: verbatim_values..buffers.verbatim_values.len(),
-            });
-        } else {
-            buffers.nodes.truncate(nodes);
-            buffers.texts.truncate(texts);
-            buffers.measures.truncate(measures);
-            // Their text stays, because `verbatim_cache` may refer to it.
-            buffers.verbatim_values.truncate(verbatim_values);
-        }
-        allowance - self.remaining
-    }
-
     /// Returns `None`, and uses up the allowance, if it is less than `units`.
     fn charge(&mut self, units: u64) -> Option<()> {
         let rest = self.remaining.checked_sub(units);
@@ -288,7 +277,7 @@ impl<'s> DocumentSearch<'s> {
         rest.map(|_| ())
     }
 
-    /// Appends the nodes, measures, verbatim values and texts of a target. Returns `None` if the allowance runs out.
+    /// Appends the nodes, measures and verbatim values of a target. Returns `None` if the allowance runs out.
     fn find(&mut self, at: usize) -> Option<()> {
         self.charge(PATH_COST)?;
         let (population, document, symbols) = (self.population, self.document, self.symbols);
@@ -375,16 +364,6 @@ impl<'s> DocumentSearch<'s> {
                 }
                 if parent.is_none() {
                     self.charge(root_cost)?;
-                    let is_shown = population.parts().sources[pattern_node.key.source].shows_roots();
-                    if let Some(known) = self.texts.as_mut().filter(|_| is_shown) {
-                        let text = known.get(document, node, &mut self.buffers.xml);
-                        let is_shared = has_many_targets && self.roots.contains(&node);
-                        if !is_shared {
-                            self.charge((text.xml.len() / COPIED_BYTES_PER_UNIT) as u64)?;
-                            self.roots.extend(has_many_targets.then_some(node));
-                        }
-                        self.buffers.texts.push(RootText { is_shared, ..text });
-                    }
                 }
             }
         }
@@ -550,8 +529,8 @@ impl<'s> DocumentSearch<'s> {
                         && !target.nodes().is_empty()
                 });
             let mut blocks = self.population.accepting_blocks(source_targets[0].source);
-            for root in (0..source_targets[0].nodes().len()).filter(|_| occurs) {
-                let witness = self.witness(document, source_targets, first, root, &mut ranges);
+            for _ in (0..source_targets[0].nodes().len()).filter(|_| occurs) {
+                let witness = self.witness(document, source_targets, first, &mut ranges);
                 if blocks.is_none_or(|blocks| self.tests.may_reach(blocks, &witness.measures(self.population.parts())))
                 {
                     tuples.push(witness);
@@ -565,14 +544,13 @@ impl<'s> DocumentSearch<'s> {
         Witnesses { tuples, unsearched, ..Witnesses::default() }
     }
 
-    /// Builds the witness of one root. `targets` are those of its source, and begin at position `first` among all
+    /// Builds the witness of the next root. `targets` are those of its source, and begin at position `first` among all
     /// targets. `ranges` moves on from the previous root; see `SearchBuffers::root_ranges`.
     fn witness<'d>(
         &self,
         document: &'d Document,
         targets: &[SearchTarget],
         first: usize,
-        root: usize,
         ranges: &mut [(Range<usize>, usize)],
     ) -> Witness<'d> {
         let parts = self.population.parts();
@@ -621,9 +599,7 @@ impl<'s> DocumentSearch<'s> {
             ranges[position] = (range, start);
         }
         values.sort_by_key(|witness| witness.operand);
-        let text =
-            targets[0].found.as_ref().and_then(|found| self.buffers.texts[found.texts.clone()].get(root)).cloned();
-        Witness { source: targets[0].source, bindings, values, text }
+        Witness { source: targets[0].source, bindings, values, text: None }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::doubts::Doubt;
 use super::search::search;
+pub use super::texts::RootTexts;
 use super::time_form::TimeForm;
 use super::value_text::ValueText;
 use crate::plan::budget::{self as joins, Payer};
@@ -15,9 +16,7 @@ use crate::plan::patterns::measures::Measure;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::RootText;
 use crate::plan::streams::root_paths::RootPathList;
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
-use sardonyx_document::{Document, NodeId, NodeKind, Serializer};
+use sardonyx_document::{Document, NodeId};
 use sardonyx_index::budget::Budget;
 use sardonyx_query::library::references::bare_reference;
 use sardonyx_query::syntax::xscl::ast::Normal;
@@ -51,59 +50,8 @@ pub struct Witness<'d> {
     pub bindings: SmallVec<Binding, 4>,
     /// Sorted by operand.
     pub values: Vec<WitnessValue<'d>>,
-    /// Set if notifications or derived documents need the XML of the root.
+    /// Set if notifications or derived documents read the root, or nodes below it.
     pub(crate) text: Option<RootText>,
-}
-
-/// Caches the serialised roots of one document, since many sources and populations may have the same root.
-#[derive(Debug, Default)]
-pub struct RootTexts {
-    /// Most documents have a single root, and need no hash table.
-    first: Option<(NodeId, RootText)>,
-    others: HashMap<NodeId, RootText, FixedState>,
-}
-
-impl RootTexts {
-    pub(super) fn get(&mut self, document: &Document, node: NodeId, buffer: &mut String) -> RootText {
-        match self.first.get_or_insert_with(|| (node, RootText::new(document, node, buffer))) {
-            (first, text) if *first == node => text.clone(),
-            _ => self.others.entry(node).or_insert_with(|| RootText::new(document, node, buffer)).clone(),
-        }
-    }
-}
-
-impl RootText {
-    fn new(document: &Document, node: NodeId, buffer: &mut String) -> RootText {
-        let kind = document.node(node).kind;
-        let mut serializer = Serializer::reusing(std::mem::take(buffer));
-        match kind {
-            NodeKind::Element => serializer.copy(document, node),
-            NodeKind::Attribute => {
-                let name = document.name(node);
-                let value = document.string_value(node);
-                serializer.start("", "a", "");
-                serializer.attribute(&name.prefix, &name.local, &name.uri, value);
-                serializer.text(value);
-                serializer.end();
-            }
-            _ => {
-                serializer.start("", "t", "");
-                serializer.copy(document, node);
-                serializer.end();
-            }
-        }
-        *buffer = serializer.into_text();
-        RootText { xml: buffer.as_str().into(), is_wrapped: kind != NodeKind::Element, is_shared: false }
-    }
-
-    /// The XML that represents the root inside a result, without any wrapper.
-    pub(crate) fn content(&self) -> &str {
-        if !self.is_wrapped {
-            return &self.xml;
-        }
-        let start = self.xml.find('>').map_or(0, |at| at + 1);
-        self.xml.rfind("</").filter(|end| *end >= start).map_or("", |end| &self.xml[start..end])
-    }
 }
 
 impl Witness<'_> {
@@ -199,17 +147,17 @@ pub(crate) fn extract_witnesses<'d>(
     texts: Option<&mut RootTexts>,
 ) -> Witnesses<'d> {
     let (mut remaining, mut cost) = (population.cost_limit(), 0_u64);
-    let found = search(population, worker, published, texts, &mut remaining, |search| {
-        let mut budget = Budget::new(population.cost_limit(), search.len());
+    let found = search(population, worker, published, texts, &mut remaining, None, |tasks| {
+        let mut budget = Budget::new(population.cost_limit(), tasks.len());
         loop {
-            for at in 0..search.len() {
-                if search.is_ready(at) {
-                    let spent = search.search_target(at, budget.allowance());
+            for at in 0..tasks.len() {
+                if tasks.is_ready(at) {
+                    let spent = tasks.run(at, budget.allowance());
                     cost = cost.saturating_add(spent);
                     budget.charge(spent);
                 }
             }
-            if search.is_done() || !budget.next_round() {
+            if !(0..tasks.len()).any(|at| tasks.is_ready(at)) || !budget.next_round() {
                 return;
             }
         }
@@ -232,14 +180,14 @@ pub(crate) fn extract_derived<'d>(
     budget.filter_cost -= filter_budget;
     let remaining = &mut budget.cost;
     let mut known = RootTexts::default();
-    let found = search(population, worker, published, texts.then_some(&mut known), &mut filter_budget, |search| {
-        search.exclude_variants(budget.excluded_variants.clone());
-        for at in 0..search.len() {
-            if search.is_ready(at) {
-                let payer = Payer::PatternNode(search.pattern_node(at));
-                let cost = search.search_target(at, remaining.available_to(&payer));
-                // If the search did not finish, one extra unit makes the charge fail.
-                remaining.spend(payer, cost + u64::from(search.is_ready(at)));
+    let (texts, excluded) = (texts.then_some(&mut known), budget.excluded_variants.clone());
+    let found = search(population, worker, published, texts, &mut filter_budget, excluded, |tasks| {
+        for at in 0..tasks.len() {
+            if tasks.is_ready(at) {
+                let payer = Payer::PatternNode(tasks.pattern_node(at));
+                let cost = tasks.run(at, remaining.available_to(&payer));
+                // If the task did not finish, one extra unit makes the charge fail.
+                remaining.spend(payer, cost + u64::from(tasks.is_ready(at)));
             }
         }
     });

@@ -22,6 +22,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use rpds::RedBlackTreeMapSync;
 use sardonyx_query::syntax::xscl::ast::Normal;
+use sardonyx_transform::projection::Read;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
@@ -105,14 +106,6 @@ impl Source {
             || self.unwatched_bounded_count > 0
     }
 
-    /// Whether extraction must serialise the roots for results. False if only totals read the source.
-    pub(crate) fn shows_roots(&self) -> bool {
-        self.totals.is_empty()
-            || self.may_pair()
-            || !self.single_block_queries.is_empty()
-            || !self.watching_queries.is_empty()
-    }
-
     pub(crate) fn has_deadlines(&self) -> bool {
         !self.watching_queries.is_empty() || !self.totals.is_empty()
     }
@@ -168,6 +161,8 @@ pub struct PatternNode {
     pub(super) optional_tests: Option<Arc<OptionalTests>>,
     /// How often queries read this node without using any of its optional tests.
     pub(super) unconditional_count: u32,
+    /// What results read from this node downwards, each with its number of uses (`registration/result_reads.rs`).
+    pub(crate) result_reads: Option<Arc<BTreeMap<Read, u32>>>,
     /// The position in [`Source::pattern_nodes`].
     position: u32,
     ref_count: u32,
@@ -365,6 +360,7 @@ impl Parts {
             loosest_bounds: AncestorBounds::new(),
             optional_tests: None,
             unconditional_count: 0,
+            result_reads: None,
             position,
             ref_count: 1,
         });

@@ -48,6 +48,8 @@ pub enum Sharing {
     /// Only blocks that differ in thresholds share their nodes, and chains have no step groups. So the stable names of a
     /// subscription depend on no other subscription, as meanings and explanations require.
     Thresholds,
+    /// As `Conditions`, but searches in different fields of a text get different tests.
+    Fields,
     /// Blocks share their nodes whichever conditions they have.
     Conditions,
 }

@@ -68,8 +68,6 @@ pub(crate) struct SearchBuffers {
     pub(crate) root_ranges: Vec<(Range<usize>, usize)>,
     /// Each document node, after the position of its parent among the nodes of the parent target.
     pub(crate) nodes: Vec<(u32, NodeId)>,
-    /// The XML text of each root, if texts are asked for.
-    pub(crate) texts: Vec<RootText>,
     /// For each node, one measure for each threshold and each test of its path.
     pub(crate) measures: Vec<Measure>,
     /// For each node, one value for each verbatim operand, as a range of `verbatim_text`.
@@ -89,7 +87,6 @@ impl SearchBuffers {
         }
         self.targets.clear();
         self.nodes.clear();
-        self.texts.clear();
         self.measures.clear();
         self.verbatim_values.clear();
         self.verbatim_text.clear();
@@ -113,15 +110,14 @@ pub(crate) struct SearchTarget {
 #[derive(Debug, Default)]
 pub(crate) struct BufferRanges {
     pub(crate) nodes: Range<usize>,
-    pub(crate) texts: Range<usize>,
     pub(crate) measures: Range<usize>,
     pub(crate) verbatim_values: Range<usize>,
 }
 
-/// The serialised root of a block, from which results are built after the document is gone.
+/// The serialised root of a block, from which results are built after the document is gone (`extract/texts.rs`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RootText {
-    /// Always an element, so that it can be parsed again.
+    /// An element, so that it can be parsed again. If nodes are left out, a list of the others precedes it.
     pub(crate) xml: Arc<str>,
     /// Whether the root is not an element, and has been wrapped in one. An attribute becomes both an attribute and the
     /// content of the wrapper.

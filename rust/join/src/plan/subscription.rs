@@ -12,6 +12,7 @@ use sardonyx_query::syntax::xquery::parser::StaticContext;
 use sardonyx_query::syntax::xscl::ast::{JoinQuery, OperatorKind, Selected};
 use sardonyx_query::syntax::xscl::parser::parse;
 use sardonyx_transform::evaluate::StandaloneProgram;
+use sardonyx_transform::projection::Read;
 use std::sync::Arc;
 
 /// A request to register a join.
@@ -70,6 +71,8 @@ pub(crate) enum ResultTemplate {
         constructor: Arc<StandaloneProgram>,
         /// The block of each output.
         blocks: Box<[u16]>,
+        /// What the constructor reads, each with the position of the output at which it starts.
+        reads: Box<[(usize, Read)]>,
     },
 }
 
@@ -127,6 +130,8 @@ pub(crate) enum Choice {
     Variant,
     /// One test for all fields that have none of their own.
     Remainder,
+    /// The same test, for a search in a text and the conditions that are indexed with it.
+    Search,
 }
 
 /// A registered join. Matching is done by the shared queries in `steps`, and the subscription adds what is individual:

@@ -11,7 +11,8 @@
 //! | 4 | 0.6.0 | structures with the same tests, and steps |
 //! | 5 | 0.7.0 | structures with optional tests, and steps |
 //!
-//! Numbering 5 is placed by the compiler in `plan/`. Before its choices change, they must be copied here.
+//! Numbering 5 is placed by the compiler in `plan/`, with [`Sharing::Fields`]. Before those choices change, they must be
+//! copied here.
 
 use super::layouts::{layout_with_levels, split_at, split_blocks};
 use super::split::SplitLevel;
@@ -24,9 +25,9 @@ use crate::plan::pairs::step_groups::{ChainOutline, StepPlacing};
 use crate::plan::patterns::graph_minor::ReducedBlock;
 use crate::plan::patterns::paths::{PathId, Paths};
 use crate::plan::patterns::split::SplitPath;
-use crate::plan::population::Population;
+use crate::plan::population::{Population, Sharing};
 use crate::plan::query::{PartReferences, SubscriptionId};
-use crate::plan::subscription::{BlockLayout, Registration, Subscription};
+use crate::plan::subscription::{BlockLayout, Choice, Registration, Subscription};
 use sardonyx_index::bytes::{Malformed, Read, Writer};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
@@ -53,11 +54,10 @@ pub fn logged_placements(
         1..=3 => {
             return Ok(Placement::encode_all(all.map(|(number, _)| saved.get(&number).cloned().unwrap_or_default())));
         }
-        4 => Some(placed_by_structures(population, &saved)),
-        5 => population.with_placements(|number| saved.get(&number).cloned()),
+        4 => placed_by_structures(population, &saved),
+        5 => placed_by_fields(population, &saved),
         _ => return Err(RestoreError::Header(UNKNOWN_NUMBERING)),
     };
-    let placed = placed.as_ref().unwrap_or(population);
     let placement = |known: &Subscription| placed.placement(placed.find(&known.id).expect("the same subscriptions"));
     Ok(Placement::encode_all(all.map(|(_, known)| placement(known))))
 }
@@ -82,6 +82,18 @@ pub fn logged_witnesses(population: &Population, numbering: u32, documents: &[&[
         Ok(writer.bytes)
     };
     documents.iter().map(convert).collect()
+}
+
+/// Release 0.7.0 had no [`Choice::Search`]. If a join has that choice, its index had no placements, and is placed again.
+fn placed_by_fields(population: &Population, saved: &BTreeMap<SubscriptionId, Placement>) -> Population {
+    let all = || population.subscriptions().iter().map(|(_, known)| known);
+    let has_search = |known: &Subscription| matches!(&known.layout, BlockLayout::Open { choices, .. } if choices.contains(&Choice::Search));
+    let mut loaded = population.clone().with_sharing(Sharing::Fields);
+    if all().any(has_search) {
+        loaded = Population::new(QueryLimits::STORED, population.cost_limit()).with_sharing(Sharing::Fields);
+        all().for_each(|known| loaded.add(known.registration()).expect("a query that was compiled before"));
+    }
+    loaded.with_placements(|number| saved.get(&number).cloned()).unwrap_or(loaded)
 }
 
 /// Release 0.6.0 first compiled an index without the state. If any saved placement differed, it compiled the joins with

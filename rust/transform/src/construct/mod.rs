@@ -2,7 +2,7 @@
 //!
 //! Content is a flat list of events. A nested element is a range of that list, and a copy of a document's node is a
 //! single event, so no subtree is copied before [`write()`] produces the XML text.
-//! Templates of only elements, literal text and copied children bypass this module (`execute/direct.rs`).
+//! Templates of only elements, text and copied children bypass this module (`execute/direct.rs`).
 
 pub(crate) mod recording;
 

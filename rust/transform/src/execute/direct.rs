@@ -1,8 +1,8 @@
 //! The fast path that serialises a template directly, without a list of events.
 //!
-//! In general, content must be collected first, because an expression may return attributes, or atomic values that need
-//! separating spaces. A template of only elements, literal text and copied children has neither. The XML of a copied
-//! element is also cached, since many plans tend to copy the same nodes.
+//! In general, content must be collected first, because an expression may return attributes. A template of only
+//! elements, literal text, string-values and copied children has none. The XML of a copied element is also cached,
+//! since many plans tend to copy the same nodes.
 
 use super::Execution;
 use crate::construct::check_output_limit;
@@ -30,8 +30,14 @@ impl WriteSummary {
 }
 
 impl<'a> Execution<'a> {
-    /// Serialises a template, which must be directly writable, and so has no residuals.
-    pub(super) fn write_direct(&mut self, template: &'a Template, out: &mut Serializer<'a>) -> Outcome<WriteSummary> {
+    /// Serialises a template, which must be directly writable, and so has no residuals. `after_string` says whether the
+    /// last item of the enclosed expression was a string, which a space separates from the next string.
+    pub(super) fn write_direct(
+        &mut self,
+        template: &'a Template,
+        after_string: &mut bool,
+        out: &mut Serializer<'a>,
+    ) -> Outcome<WriteSummary> {
         let mut written = WriteSummary::default();
         match template {
             Template::Element(element) => {
@@ -39,15 +45,16 @@ impl<'a> Execution<'a> {
                 for part in &element.content {
                     match part {
                         ContentPart::Text(text) => out.text(text),
-                        ContentPart::Template(template) => written.add(self.write_direct(template, out)?),
+                        ContentPart::Template(template) => written.add(self.write_direct(template, &mut false, out)?),
                     }
                 }
                 out.end();
+                *after_string = false;
                 written.has_item = true;
             }
             Template::Sequence(templates) => {
                 for template in templates {
-                    written.add(self.write_direct(template, out)?);
+                    written.add(self.write_direct(template, after_string, out)?);
                 }
             }
             Template::Nodes(stream) => {
@@ -55,17 +62,26 @@ impl<'a> Execution<'a> {
                 self.evaluator.charge(2 * nodes.len() as u64)?;
                 written.has_item = !nodes.is_empty();
                 written.has_selected_item = written.has_item;
+                *after_string &= nodes.is_empty();
                 for offset in nodes {
                     self.write_copy(self.node_at(offset), out);
                     check_output_limit(out, self.evaluator.output_limit())?;
                 }
+            }
+            Template::String(call) => {
+                if std::mem::replace(after_string, true) {
+                    out.text(" ");
+                }
+                out.text(self.string_of(call)?);
+                check_output_limit(out, self.evaluator.output_limit())?;
+                written.has_item = true;
             }
             Template::Loop(for_loop) => {
                 let depth = self.loop_streams.len();
                 for binding in self.selected_bindings(for_loop)? {
                     self.enter_binding(for_loop.stream, binding, depth);
                     self.evaluator.charge(1)?;
-                    written.has_item |= self.write_direct(&for_loop.body, out)?.has_item;
+                    written.has_item |= self.write_direct(&for_loop.body, after_string, out)?.has_item;
                 }
                 self.leave_loops(depth);
                 written.has_selected_item = written.has_item;

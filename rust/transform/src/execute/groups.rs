@@ -8,7 +8,7 @@ use super::Execution;
 use crate::construct::ContentBuilder;
 use crate::error::TransformError;
 use crate::evaluate::Outcome;
-use crate::plan::template::{ContentPart, Loop, Template};
+use crate::plan::template::{ContentPart, Loop, StringCall, Template};
 use crate::segment::PlanId;
 use sardonyx_document::{NodeKind, Serializer};
 
@@ -36,7 +36,7 @@ impl<'a> Execution<'a> {
                 }
             }
             Template::Loop(_) | Template::Nodes(_) => has_item = self.yields_item(template)?,
-            Template::Residual(residual) => {
+            Template::Residual(residual) | Template::String(StringCall { residual, .. }) => {
                 self.bind_current();
                 has_item = self.evaluator.emit(residual, &mut ContentBuilder::new(self.document))?;
             }
@@ -78,7 +78,7 @@ impl<'a> Execution<'a> {
                 let selected = self.selected_bindings(for_loop)?;
                 self.body_yields_item(for_loop, &selected)
             }
-            Template::Residual(residual) => {
+            Template::Residual(residual) | Template::String(StringCall { residual, .. }) => {
                 self.bind_current();
                 let mut builder = ContentBuilder::new(self.document);
                 self.evaluator.emit(residual, &mut builder)?;
@@ -162,7 +162,7 @@ impl<'a> Execution<'a> {
                 }
                 self.leave_loops(depth);
             }
-            Template::Residual(residual) => {
+            Template::Residual(residual) | Template::String(StringCall { residual, .. }) => {
                 self.bind_current();
                 let mut builder = ContentBuilder::new(self.document);
                 self.evaluator.emit(residual, &mut builder)?;

@@ -156,7 +156,7 @@ impl<'a> Execution<'a> {
             // Reusing a buffer and copying the result once is cheaper than growing a new string.
             let mut serializer = Serializer::reusing(std::mem::take(&mut self.cache.output_buffer));
             serializer.limit(self.evaluator.output_limit());
-            let written = self.write_direct(&plan.template, &mut serializer);
+            let written = self.write_direct(&plan.template, &mut false, &mut serializer);
             let charged = self.evaluator.charge_text(serializer.byte_count());
             self.cache.output_buffer = serializer.into_text();
             let written = written?;

@@ -9,11 +9,11 @@ use super::conditions::Survivors;
 use crate::construct::ContentBuilder;
 use crate::evaluate::Outcome;
 use crate::plan::streams::StreamId;
-use crate::plan::template::{AttributePart, ContentPart, Loop, StartTag, Template};
+use crate::plan::template::{AttributePart, ContentPart, Loop, StartTag, StringCall, Template};
 use crate::segment::Strategy;
 use crate::worker::binding_set::BindingSet;
 use sardonyx_query::library::tuples::KeyedTuple;
-use sardonyx_query::library::{AttributeName, ElementName, Text};
+use sardonyx_query::library::{Atomic, AttributeName, ElementName, Text};
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -53,6 +53,10 @@ impl<'a> Execution<'a> {
                 for offset in nodes {
                     builder.node(self.node_at(offset))?;
                 }
+            }
+            Template::String(call) => {
+                builder.atomic(&Atomic::String(Text::Borrowed(self.string_of(call)?)));
+                return Ok(false);
             }
             Template::Loop(for_loop) => {
                 let depth = self.loop_streams.len();
@@ -99,6 +103,10 @@ impl<'a> Execution<'a> {
                         self.evaluator.push_text(&mut text, value)?;
                     }
                 }
+                AttributePart::String(call) => {
+                    let value = self.string_of(call)?;
+                    self.evaluator.push_text(&mut text, value)?;
+                }
                 AttributePart::Residual(residual) => {
                     self.bind_current();
                     self.evaluator.append_atomized(residual, &mut text)?;
@@ -106,6 +114,17 @@ impl<'a> Execution<'a> {
             }
         }
         Ok(text)
+    }
+
+    /// Evaluates a call at the current bindings.
+    pub(super) fn string_of(&mut self, call: &'a StringCall) -> Outcome<&'a str> {
+        self.evaluator.charge(2)?;
+        let mut nodes = self.current_nodes(call.stream)?;
+        if nodes.len() > 1 {
+            self.bind_current();
+            self.evaluator.value(&call.residual, 0)?;
+        }
+        Ok(nodes.next().map_or("", |offset| self.document.string_value(self.node_at(offset))))
     }
 
     /// Returns the range of `ExecutionCache::arena` that holds the stream's nodes for its parent's current binding.

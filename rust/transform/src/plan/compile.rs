@@ -8,9 +8,11 @@ use super::Operators;
 use super::conditions::{Condition, ConditionId, ConditionKind, Constant};
 use super::interned::Interned;
 use super::streams::StreamId;
-use super::template::{AttributePart, ContentPart, ElementTemplate, Loop, LoopConditions, StartTag, Template};
+use super::template::{
+    AttributePart, ContentPart, ElementTemplate, Loop, LoopConditions, StartTag, StringCall, Template,
+};
 use crate::analysis::canonical::{Canonicalizer, Substitutions, estimated_size};
-use crate::analysis::fallibility::fallible_skeleton;
+use crate::analysis::fallibility::{fallible_skeleton, is_infallible_step};
 use crate::analysis::selecting::{binding_predicates, is_non_positional, is_selecting};
 use crate::evaluate::Program;
 use sardonyx_query::syntax::xquery::ast::{
@@ -165,8 +167,36 @@ impl PlanCompiler<'_> {
                     None => Template::Residual(self.compile_program(&canonical, slots)),
                 })
             }
-            _ => self.compile_residual(expr).map(Template::Residual),
+            _ => {
+                let (canonical, slots) = self.canonicalize(expr)?;
+                let residual = self.compile_program(&canonical, slots);
+                Some(match self.try_string_argument(&canonical) {
+                    Some(stream) => Template::String(StringCall { stream, residual }),
+                    None => Template::Residual(residual),
+                })
+            }
         }
+    }
+
+    /// Interns the argument of a canonical `string(PATH)` as a stream, if the path cannot fail.
+    fn try_string_argument(&mut self, expr: &Expr) -> Option<StreamId> {
+        let Expr::Call(Function::String, arguments) = expr else { return None };
+        match arguments.first()? {
+            Expr::Path(path) if !path.steps.iter().all(is_infallible_step) => None,
+            argument => self.try_stream(argument),
+        }
+    }
+
+    fn compile_attribute_part(&mut self, expr: &Expr) -> Option<AttributePart> {
+        let (canonical, slots) = self.canonicalize(expr)?;
+        if let Some(stream) = self.try_stream(&canonical) {
+            return Some(AttributePart::Nodes(stream));
+        }
+        let residual = self.compile_program(&canonical, slots);
+        Some(match self.try_string_argument(&canonical) {
+            Some(stream) => AttributePart::String(StringCall { stream, residual }),
+            None => AttributePart::Residual(residual),
+        })
     }
 
     fn compile_element(&mut self, element: &ElementConstructor) -> Option<Template> {
@@ -177,13 +207,7 @@ impl PlanCompiler<'_> {
             for part in parts {
                 value_parts.push(match part {
                     Part::Text(text) => AttributePart::Text(text.clone()),
-                    Part::Expr(expr) => {
-                        let (canonical, slots) = self.canonicalize(expr)?;
-                        match self.try_stream(&canonical) {
-                            Some(stream) => AttributePart::Nodes(stream),
-                            None => AttributePart::Residual(self.compile_program(&canonical, slots)),
-                        }
-                    }
+                    Part::Expr(expr) => self.compile_attribute_part(expr)?,
                 });
             }
             attributes.push((name.clone(), value_parts));

@@ -3,7 +3,7 @@
 use super::Operators;
 use super::conditions::{ConditionKind, Constant};
 use super::streams::Stream;
-use super::template::{AttributePart, ContentPart, StartTag, Template};
+use super::template::{AttributePart, ContentPart, StartTag, StringCall, Template};
 use crate::evaluate::Program;
 use sardonyx_index::statistics::memory::ARC_HEADER_BYTES;
 
@@ -69,7 +69,7 @@ fn template_bytes(template: &Template) -> usize {
         }
         Template::Nodes(_) => 0,
         Template::Loop(for_loop) => for_loop.order.iter().map(|key| size_of_val(key) + key.key.heap_bytes()).sum(),
-        Template::Residual(program) => residual_bytes(program),
+        Template::Residual(program) | Template::String(StringCall { residual: program, .. }) => residual_bytes(program),
     }
 }
 
@@ -77,7 +77,9 @@ fn tag_bytes(tag: &StartTag) -> usize {
     let parts = tag.attributes.iter().flat_map(|(_, parts)| parts).map(|part| match part {
         AttributePart::Text(text) => size_of_val(part) + text.len(),
         AttributePart::Nodes(_) => size_of_val(part),
-        AttributePart::Residual(program) => size_of_val(part) + residual_bytes(program),
+        AttributePart::Residual(program) | AttributePart::String(StringCall { residual: program, .. }) => {
+            size_of_val(part) + residual_bytes(program)
+        }
     });
     size_of_val(&*tag.namespaces) + size_of_val(&*tag.attributes) + parts.sum::<usize>()
 }

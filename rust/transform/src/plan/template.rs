@@ -23,10 +23,19 @@ pub(crate) enum Template {
     Sequence(Vec<Template>),
     /// Copies of the stream's nodes that belong to the current binding.
     Nodes(StreamId),
+    String(StringCall),
     Loop(Loop),
     /// An expression that is left to the evaluator. The slot of each enclosing loop's variable is the loop's level,
     /// starting at 0 for the outermost loop.
     Residual(Arc<Program>),
+}
+
+/// `string(PATH)`, which reads the node of the current binding from a stream.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct StringCall {
+    pub(crate) stream: StreamId,
+    /// The whole call, which raises the error if there are several nodes.
+    pub(crate) residual: Arc<Program>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -49,6 +58,7 @@ pub(crate) enum AttributePart {
     Text(Box<str>),
     /// The string-values of a stream's nodes, separated by spaces.
     Nodes(StreamId),
+    String(StringCall),
     /// An expression that the evaluator computes and atomises.
     Residual(Arc<Program>),
 }
@@ -131,6 +141,7 @@ pub(crate) fn is_directly_writable(template: &Template, operators: &Operators) -
             },
             _ => false,
         },
+        Template::String(_) => true,
         Template::Loop(for_loop) => is_directly_writable(&for_loop.body, operators),
         Template::Residual(_) => false,
     }

@@ -19,11 +19,15 @@
 //! An item is dropped if all its conditions are false, and no other path needs a node inside it. Otherwise it keeps the
 //! nodes that any query needs, even a query whose condition is false: on a partial item, that condition could become
 //! true.
+//!
+//! Joins use the same analysis to store only the nodes that their results read (`reads.rs`).
 
 mod needs;
 mod paths;
 mod project;
+mod reads;
 pub(crate) mod write;
 
 pub use needs::needs;
 pub use project::Projection;
+pub use reads::{Read, reads_of_variables};

@@ -27,19 +27,18 @@ const MAX_CONDITION_BYTES: usize = 1000;
 
 /// Returns the projection lines of a query, or `None` if the query needs the whole document.
 pub fn needs(module: &Module) -> Option<Vec<String>> {
-    let mut collector = PathCollector {
-        variables: vec![PathSet::new(); module.slots as usize],
-        required: BTreeMap::new(),
-        conditions: BTreeSet::new(),
-        is_focused: false,
-    };
-    let result = collector.analyze(&module.body, &PathSet::from([ProjectionPath::default()])).ok()?;
-    collector.require_subtrees(&result).ok()?;
+    let collector = PathCollector::of(module, &[]).ok()?;
     let lines = collector
         .required
         .iter()
         .map(|(projection_path, keeps_subtree)| projection_path.to_line() + if *keeps_subtree { "#" } else { "" });
     Some(lines.chain(collector.conditions).collect())
+}
+
+/// Returns the paths that a query requires, each with whether its subtrees are needed. Its first variables are bound
+/// outside it, to nodes of the paths `bound`.
+pub(super) fn required_paths(module: &Module, bound: &[ProjectionPath]) -> Option<BTreeMap<ProjectionPath, bool>> {
+    PathCollector::of(module, bound).ok().map(|collector| collector.required)
 }
 
 /// Paths that cover the nodes of a value. The set is empty for atomic values and constructed nodes.
@@ -60,6 +59,16 @@ struct PathCollector {
 }
 
 impl PathCollector {
+    fn of(module: &Module, bound: &[ProjectionPath]) -> Analysis<PathCollector> {
+        let mut variables = Vec::from_iter(bound.iter().map(|path| PathSet::from([path.clone()])));
+        variables.resize(module.slots as usize, PathSet::new());
+        let mut collector =
+            PathCollector { variables, required: BTreeMap::new(), conditions: BTreeSet::new(), is_focused: false };
+        let result = collector.analyze(&module.body, &PathSet::from([ProjectionPath::default()]))?;
+        collector.require_subtrees(&result)?;
+        Ok(collector)
+    }
+
     fn require(&mut self, nodes: &PathSet, keeps_subtree: bool) -> Analysis<()> {
         for projection_path in nodes.iter().filter(|projection_path| !projection_path.steps.is_empty()) {
             *self.required.entry(projection_path.clone()).or_default() |=

@@ -8,7 +8,7 @@ use super::has_live_subscription;
 use crate::plan::Operators;
 use crate::plan::conditions::{ConditionId, ConditionKind, Constant};
 use crate::plan::streams::{AccessMethod, StreamId};
-use crate::plan::template::{AttributePart, ContentPart, Template};
+use crate::plan::template::{AttributePart, ContentPart, StringCall, Template};
 use crate::segment::{Plan, PlanId, Segment, Strategy};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -87,7 +87,7 @@ fn collect_operators(
     match template {
         Template::Element(element) => {
             for part in element.tag.attributes.iter().flat_map(|(_, parts)| parts) {
-                if let AttributePart::Nodes(stream) = part {
+                if let AttributePart::Nodes(stream) | AttributePart::String(StringCall { stream, .. }) = part {
                     streams.insert(*stream);
                 }
             }
@@ -100,7 +100,7 @@ fn collect_operators(
         Template::Sequence(templates) => {
             templates.iter().for_each(|template| collect_operators(plan, template, streams, conditions))
         }
-        Template::Nodes(stream) => {
+        Template::Nodes(stream) | Template::String(StringCall { stream, .. }) => {
             streams.insert(*stream);
         }
         Template::Loop(for_loop) => {
@@ -153,7 +153,7 @@ impl Explainer<'_> {
                     for part in parts {
                         match part {
                             AttributePart::Text(_) => {}
-                            AttributePart::Nodes(stream) => {
+                            AttributePart::Nodes(stream) | AttributePart::String(StringCall { stream, .. }) => {
                                 self.explain_return_path(*stream, depth + 1, Some(&name.0.local))
                             }
                             AttributePart::Residual(_) => {
@@ -175,7 +175,9 @@ impl Explainer<'_> {
             Template::Sequence(templates) => {
                 templates.iter().for_each(|template| self.explain_template(template, depth))
             }
-            Template::Nodes(stream) => self.explain_return_path(*stream, depth, None),
+            Template::Nodes(stream) | Template::String(StringCall { stream, .. }) => {
+                self.explain_return_path(*stream, depth, None)
+            }
             Template::Loop(for_loop) => {
                 let (operator, why) = self.describe_stream(for_loop.stream, Strategy::ForWhere);
                 let operator = if self.operators.stream(for_loop.stream).parent.is_none() { "for" } else { operator };

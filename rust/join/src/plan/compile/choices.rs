@@ -4,12 +4,16 @@
 //! its nodes. The exception is an equality that every subscriber has, such as `customer = 'c7'`. A node has only one
 //! customer, so it is still stored once, and the nodes of different customers never meet in a join.
 //!
+//! The searches in texts at one step form a single variant, whichever fields they read. One word matches far more
+//! documents than the whole search does, and a test for each field would split its text into words again.
+//!
 //! The structure is evaluated before all tests. So a costly equality becomes a test if it follows another
 //! conjunct, which may be there to guard it (`plan/variants/acceptance.rs`).
 
 use crate::collections::persistent::SharedMap;
 use crate::plan::patterns::conjuncts::{Conjunct, Constants, Cost, DividedPath, Field};
 use crate::plan::patterns::paths::{PathId, Paths};
+use crate::plan::population::Sharing;
 use crate::plan::subscription::Choice;
 use crate::plan::variants::optional::TestKey;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +49,7 @@ pub(super) fn test_key(paths: &mut Paths, path: &DividedPath, position: usize, c
         Choice::Structure => None,
         Choice::Threshold => Some(TestKey { field, cost, comparison: Some(path.intern_comparison(paths, position)) }),
         Choice::Variant => Some(TestKey { field, cost, comparison: None }),
-        Choice::Remainder => {
+        Choice::Remainder | Choice::Search => {
             Some(TestKey { field: Field { names: Default::default(), ..field }, cost, comparison: None })
         }
     }
@@ -73,14 +77,32 @@ impl SkeletonHistory {
         &mut self,
         paths: &mut Paths,
         path: &DividedPath,
-        has_general_having: bool,
+        (sharing, has_general_having): (Sharing, bool),
         saved: &mut impl Iterator<Item = Choice>,
     ) -> Vec<Choice> {
         let mut choices = Vec::new();
         let mut kept_fields = BTreeSet::new();
+        let searches = path.conjuncts.iter().filter(|conjunct| conjunct.is_search);
+        let searched_steps = BTreeSet::from_iter(searches.map(|conjunct| conjunct.field.context));
         for (position, conjunct) in path.conjuncts.iter().enumerate() {
-            let choice = saved.next().unwrap_or_else(|| self.choose(paths, path, position, has_general_having));
+            let choice = saved.next().unwrap_or_else(|| {
+                let choice = self.choose(paths, path, position, has_general_having);
+                let is_search = match choice {
+                    Choice::Variant | Choice::Remainder => conjunct.is_search,
+                    Choice::Structure if conjunct.is_search => !has_general_having,
+                    // In the structure, each rare value would get a test of its own, which searches the text again.
+                    Choice::Structure => {
+                        conjunct.constants == Constants::Equalities
+                            && !self.must_keep(conjunct, has_general_having)
+                            && searched_steps.contains(&conjunct.field.context)
+                    }
+                    Choice::Threshold | Choice::Search => false,
+                };
+                if is_search && sharing == Sharing::Conditions { Choice::Search } else { choice }
+            });
             match test_key(paths, path, position, choice) {
+                // It takes no room from the tests of fields, or from their values.
+                Some(_) if choice == Choice::Search => {}
                 Some(key) => self.add_test(paths, path, position, key),
                 None => kept_fields.extend(conjunct.is_sole_equality.then(|| conjunct.field.clone())),
             }
@@ -134,10 +156,14 @@ impl SkeletonHistory {
         if has_room || has_variants { Choice::Variant } else { Choice::Remainder }
     }
 
+    fn must_keep(&self, conjunct: &Conjunct, has_general_having: bool) -> bool {
+        conjunct.is_sole_equality && (has_general_having || self.is_required(&conjunct.field))
+    }
+
     /// Whether a conjunct is an equality that belongs into the structure.
     fn keeps_equality(&self, paths: &mut Paths, path: &DividedPath, position: usize, has_general_having: bool) -> bool {
         let conjunct = &path.conjuncts[position];
-        if conjunct.is_sole_equality && (has_general_having || self.is_required(&conjunct.field)) {
+        if self.must_keep(conjunct, has_general_having) {
             return true;
         }
         conjunct.constants == Constants::Equalities

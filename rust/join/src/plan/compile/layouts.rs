@@ -87,12 +87,12 @@ impl Population {
     ) -> Result<SharedPaths, XPathError> {
         match (layout, self.sharing) {
             (Some(BlockLayout::Open { choices, .. }), _) => self.open_blocks(blocks, choices, context),
-            (None, Sharing::Conditions) => self.open_blocks(blocks, &[], context),
+            (None, Sharing::Fields | Sharing::Conditions) => self.open_blocks(blocks, &[], context),
             (Some(layout @ BlockLayout::Split { splitter, .. }), _) => {
                 let split = splitter.split(&mut self.paths, blocks, context)?;
                 Ok(SharedPaths { split, layout: layout.clone(), ..SharedPaths::default() })
             }
-            (Some(BlockLayout::Whole), Sharing::Conditions) => {
+            (Some(BlockLayout::Whole), Sharing::Fields | Sharing::Conditions) => {
                 for (_, node) in blocks.shareable_nodes() {
                     self.record_whole_path(blocks, node, context)?;
                 }
@@ -167,7 +167,8 @@ impl Population {
         skeleton: PathId,
         saved: &mut impl Iterator<Item = Choice>,
     ) -> Vec<Choice> {
-        self.edit_history(skeleton, |history, paths| history.add(paths, path, blocks.has_general_having(), saved))
+        let rules = (self.sharing, blocks.has_general_having());
+        self.edit_history(skeleton, |history, paths| history.add(paths, path, rules, saved))
     }
 
     /// Records a path that keeps all its conjuncts, so that later choices take it into account.

@@ -49,7 +49,7 @@ impl Population {
     pub(crate) fn step_placing(&self) -> StepPlacing<'static> {
         match self.sharing {
             Sharing::Thresholds => StepPlacing::Fixed(&[]),
-            Sharing::Conditions => StepPlacing::Grouped(&WithoutTests),
+            Sharing::Fields | Sharing::Conditions => StepPlacing::Grouped(&WithoutTests),
         }
     }
 

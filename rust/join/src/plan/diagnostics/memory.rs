@@ -24,8 +24,12 @@ impl Population {
 fn subscription_bytes(subscription: &Subscription) -> usize {
     let constructor_bytes = match &subscription.template {
         ResultTemplate::Roots => 0,
-        ResultTemplate::Constructed { constructor, .. } => {
-            size_of_val(&**constructor) + constructor.program.heap_bytes() + constructor.symbols.heap_bytes()
+        ResultTemplate::Constructed { constructor, reads, .. } => {
+            let read_bytes = size_of_val(&**reads) + reads.iter().map(|(_, read)| read.heap_bytes()).sum::<usize>();
+            size_of_val(&**constructor)
+                + constructor.program.heap_bytes()
+                + constructor.symbols.heap_bytes()
+                + read_bytes
         }
     };
     let text_bytes = 2 * ARC_HEADER_BYTES + subscription.id.len() + subscription.query.len();

@@ -82,7 +82,7 @@ impl Placement {
 }
 
 fn read_open_layout(reader: &mut Reader<'_>) -> Read<BlockLayout> {
-    let all = [Choice::Structure, Choice::Threshold, Choice::Variant, Choice::Remainder];
+    let all = [Choice::Structure, Choice::Threshold, Choice::Variant, Choice::Remainder, Choice::Search];
     let choices = reader.block()?.iter().map(|choice| all.get(usize::from(*choice)).copied());
     let choices = choices.collect::<Option<_>>().ok_or(Malformed("a condition is shared in an unknown way"))?;
     Ok(BlockLayout::Open { choices, numbers: reader.list(Reader::read_u32)? })

@@ -132,6 +132,8 @@ pub(crate) struct Conjunct {
     /// structures.
     pub(crate) is_sole_equality: bool,
     pub(crate) cost: Cost,
+    /// Whether it looks for words, substrings or patterns anywhere in a text.
+    pub(crate) is_search: bool,
     /// The bound of its threshold, if it has exactly one.
     pub(crate) bound: Option<i64>,
     /// The positions of its thresholds among the parameters of the path.
@@ -202,7 +204,20 @@ impl Conjunct {
         names.dedup();
         let parameters = slots_in_path.iter().filter_map(parameter_of).collect();
         let field = Field { context, names };
-        Conjunct { id, field, constants, is_sole_equality: false, cost: Cost::of(condition), bound, parameters }
+        let mut calls = (0..=root).filter_map(|id| condition.as_expr(id).and_then(|_| condition.call(id)));
+        let is_search = calls.any(|call| {
+            matches!(call, Function::Search | Function::ContainsWords | Function::Contains | Function::Matches)
+        });
+        Conjunct {
+            id,
+            field,
+            constants,
+            is_sole_equality: false,
+            cost: Cost::of(condition),
+            is_search,
+            bound,
+            parameters,
+        }
     }
 }
 

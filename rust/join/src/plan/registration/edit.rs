@@ -22,6 +22,7 @@ use sardonyx_index::SegmentBuilder;
 use sardonyx_query::ir::cells::{Cell, Constant, QueryBuilder};
 use sardonyx_query::syntax::xscl::ast::{Normal, OperatorKind, Select};
 use sardonyx_transform::evaluate::StandaloneProgram;
+use sardonyx_transform::projection::reads_of_variables;
 use smallvec::SmallVec;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -153,7 +154,8 @@ impl Population {
             Select::Construct { module, variables } => {
                 let (constructor, blocks) =
                     (Arc::new(StandaloneProgram::new(&module)), variables.iter().map(|at| at.block).collect());
-                (ResultTemplate::Constructed { constructor, blocks }, Some(module.body))
+                let reads = reads_of_variables(&module, variables.len()).into();
+                (ResultTemplate::Constructed { constructor, blocks, reads }, Some(module.body))
             }
         };
         let total = parsed.total.map(|total| TotalNames {
@@ -199,6 +201,7 @@ impl Population {
         subscription.result_class = subscription.compute_result_class();
         subscription.quiet_group = self.find_quiet_group(&subscription, body);
         self.count_late_readers(&subscription, true);
+        self.count_result_reads(&subscription, true);
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
@@ -411,6 +414,7 @@ impl Population {
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
         self.count_late_readers(&subscription, false);
+        self.count_result_reads(&subscription, false);
         self.count_subscription(&subscription.steps, subscription.since, false);
         for query in subscription.steps.iter().rev() {
             self.release_query(*query);

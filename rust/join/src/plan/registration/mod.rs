@@ -6,4 +6,5 @@ pub(crate) mod late_readers;
 mod loosest_bounds;
 pub(super) mod readers;
 pub(crate) mod registry;
+mod result_reads;
 mod unused_paths;
