@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import math
+import statistics
 import time
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
+from itertools import batched
 from random import Random
 
 import pyarrow as pa
@@ -18,13 +21,13 @@ from tests.support.oracles.searches import Record
 __all__ = ["run"]
 
 _START_MS = 1_600_000_000_000
-_BATCH = 50
+_BATCHES = 6
 _BAR = 2
 _OPERATORS = {
     "QUIET": "QUIET{a, 3650 d}",
     "FOLLOWED BY": "FOLLOWED BY{a = b, 3650 d} /retraction[of->b]",
     "NOT FOLLOWED BY": "NOT FOLLOWED BY{a = b, 3650 d} /review[of->b]",
-    "GROUP": "GROUP{7 d} HAVING count() > 1000000",
+    "GROUP": "GROUP{1 min} HAVING count() >= 5",
 }
 _BLOCK = "/PubmedArticle/MedlineCitation->citation[PMID->a]"
 _RESULTS = {
@@ -44,6 +47,11 @@ def _searches_below_root(vocabulary: literature.Vocabulary, count: int) -> list[
     return [query.replace("/*", "/PubmedArticle/MedlineCitation", 1) for query in relative]
 
 
+def _searches_in_sets(vocabulary: literature.Vocabulary, count: int) -> list[str]:
+    """The same searches, at each record of a set."""
+    return [f"/PubmedArticleSet{query}" for query in _searches(vocabulary, count)]
+
+
 def _substrings(vocabulary: literature.Vocabulary, count: int) -> list[str]:
     """Two or three calls of `contains`, each on the title or the abstract."""
     chance = Random(1)
@@ -56,19 +64,24 @@ def _substrings(vocabulary: literature.Vocabulary, count: int) -> list[str]:
 
 
 _CONDITIONS = {
-    "searches": (_searches, "MedlineCitation/PMID"),
-    "searches below the root": (_searches_below_root, "PMID"),
-    "contains": (_substrings, "MedlineCitation/PMID"),
+    "searches": (_searches, "MedlineCitation/PMID", 1),
+    "searches below the root": (_searches_below_root, "PMID", 1),
+    "searches in sets of ten": (_searches_in_sets, "MedlineCitation/PMID", 10),
+    "contains": (_substrings, "MedlineCitation/PMID", 1),
 }
-"""Each kind of block, with the path of its key."""
+"""Each kind of block, with the path of its key and the number of records in a document."""
+
+
+def _set_of(records: Sequence[bytes]) -> bytes:
+    elements = (etree.tostring(etree.fromstring(record)) for record in records)
+    return b"<PubmedArticleSet>" + b"".join(elements) + b"</PubmedArticleSet>"
 
 
 def _batches(payloads: Sequence[bytes]) -> Iterator[pa.Table]:
-    for start in range(0, len(payloads), _BATCH):
-        numbers = range(start, min(start + _BATCH, len(payloads)))
+    for numbers in batched(range(len(payloads)), math.ceil(len(payloads) / _BATCHES), strict=False):
         times = pa.array([_START_MS + 1000 * number for number in numbers], pa.timestamp("ms", "UTC"))
         ids = list(map(str, numbers))
-        yield pa.table({"document_id": ids, "payload": payloads[start : numbers.stop], "timestamp": times})
+        yield pa.table({"document_id": ids, "payload": [payloads[number] for number in numbers], "timestamp": times})
 
 
 def _broker(queries: Sequence[str], language: str, settings: BrokerSettings | None = None) -> Broker:
@@ -93,10 +106,10 @@ def compare_times(name: str, queries: Sequence[str], key: str, payloads: Sequenc
         joins = _broker([f"{query}[{key}->a] {text}" for query in queries], "xscl")
         turns = [(*_publish(filters, batch), *_publish(joins, batch)) for batch in _batches(payloads)]
         filter_seconds, matches, join_seconds, notified = zip(*turns, strict=True)
-        if operator == "QUIET":
-            assert sum(notified) + joins.advance_batch(timedelta(seconds=1)).notifications.num_rows == sum(matches)
+        if operator == "QUIET":  # a set notifies once for each matching record
+            assert sum(notified) + joins.advance_batch(timedelta(seconds=1)).notifications.num_rows >= sum(matches) > 0
         details = {
-            "µs for a document as filters": sum(filter_seconds[1:]) * 1e6 / (len(payloads) - _BATCH),
+            "µs for a document as filters": statistics.median(filter_seconds) * 1e6 * _BATCHES / len(payloads),
             "matches for a document": sum(matches) / len(payloads),
         }
         ratio = median_ratio(join_seconds[1:], filter_seconds[1:])
@@ -124,6 +137,7 @@ def run(full: bool, size: int | None = None) -> Iterator[Figure]:
     by_pmid = {etree.fromstring(each).findtext("*/PMID"): each for each in data.citations(1_000 if full else 300)}
     payloads = list(by_pmid.values())
     vocabulary = literature.Vocabulary([Record(each, literature.FIELDS, literature.DEFAULT) for each in payloads[:300]])
-    for name, (queries, key) in _CONDITIONS.items():
-        yield from compare_times(name, queries(vocabulary, size or (40_000 if full else 5_000)), key, payloads)
+    for name, (queries, key, record_count) in _CONDITIONS.items():
+        documents = payloads if record_count == 1 else [*map(_set_of, batched(payloads, record_count, strict=False))]
+        yield from compare_times(name, queries(vocabulary, size or (40_000 if full else 5_000)), key, documents)
     yield from compare_states(payloads)

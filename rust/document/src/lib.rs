@@ -20,6 +20,7 @@ mod elements;
 mod encoding;
 mod entities;
 mod error;
+mod excerpt;
 mod expansion;
 mod extents;
 mod json;

@@ -48,11 +48,9 @@ impl<'t, T: Copy, const LEAF: usize> KdSubset<'t, T, LEAF> {
             return removes_all;
         }
         if let KdSubset::Subtree(node) = self {
-            let parts = match node.children() {
-                Some(halves) => halves.map(KdSubset::Subtree).into(),
-                None => node.entries().map(|(item, point)| KdSubset::Item(item, point)).collect(),
-            };
-            *self = KdSubset::Parts(parts, <[_; 2]>::from(node.corners()).concat());
+            let mut is_changed = false;
+            *self = Self::rest_of(node, decide, &mut is_changed);
+            return is_changed;
         }
         let KdSubset::Parts(parts, corners) = self else { return false };
         let mut is_changed = false;
@@ -66,6 +64,45 @@ impl<'t, T: Copy, const LEAF: usize> KdSubset<'t, T, LEAF> {
             enclose(corners, parts.iter().filter_map(Self::corners));
         }
         is_changed
+    }
+
+    /// Returns what [`Self::remove`] leaves of a node that `decide` has not decided. Only a node that keeps items in
+    /// several parts needs memory.
+    fn rest_of(
+        node: &KdNode<'t, T, LEAF>,
+        decide: &mut impl FnMut(Corners<'_>) -> Option<bool>,
+        is_changed: &mut bool,
+    ) -> Self {
+        let (mut first, mut others) = (KdSubset::Empty, Vec::new());
+        let mut keep = |part: Self| match (first.is_empty(), part.is_empty()) {
+            (_, true) => {}
+            (true, false) => first = part,
+            (false, false) => others.push(part),
+        };
+        if let Some(halves) = &node.children() {
+            for half in halves {
+                match decide(half.corners()) {
+                    Some(true) => *is_changed = true,
+                    Some(false) => keep(KdSubset::Subtree(half.clone())),
+                    None => keep(Self::rest_of(half, decide, is_changed)),
+                }
+            }
+        } else {
+            for (item, point) in node.entries() {
+                if decide((point, point)) == Some(true) {
+                    *is_changed = true;
+                } else {
+                    keep(KdSubset::Item(item, point));
+                }
+            }
+        }
+        if others.is_empty() {
+            return first;
+        }
+        others.insert(0, first);
+        let mut corners = vec![0; 2 * node.corners().0.len()];
+        enclose(&mut corners, others.iter().filter_map(Self::corners));
+        KdSubset::Parts(others, corners)
     }
 
     /// Calls `stops` with each item whose point passes `test`, as do the boxes around it, until `stops` returns true.

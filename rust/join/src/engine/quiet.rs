@@ -194,7 +194,12 @@ impl Attempt<'_> {
             *queued += 1;
         }
         let mut cost = 0;
-        let notified = self.engine.quiet.notified(for_group, &mut cost).count() as u64;
+        // The first result that a group holds is free, so its members need not be counted.
+        let notified = if logging.held.contains_key(&id) {
+            self.engine.quiet.notified(for_group, &mut cost).count() as u64
+        } else {
+            u64::from(self.engine.quiet.notifies_any(for_group, &mut cost))
+        };
         if notified > 0 {
             let keys = logging.held.entry(id).or_default();
             if !keys.insert((values.clone(), time)) {

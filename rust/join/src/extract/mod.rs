@@ -6,6 +6,7 @@
 pub(crate) mod doubts;
 mod mentions;
 mod search;
+mod searches;
 mod tasks;
 pub(crate) mod texts;
 mod thresholds;

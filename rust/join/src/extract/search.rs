@@ -7,6 +7,7 @@
 
 use super::doubts::find_doubts;
 use super::mentions::{MentionKeys, mention_keys};
+use super::searches::{SearchMatches, Searches, for_each_filter};
 use super::tasks::Tasks;
 use super::texts::{RootTexts, add_texts};
 use super::value_text::ValueText;
@@ -24,7 +25,6 @@ use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::{BufferRanges, Scratch, SearchBuffers, SearchTarget};
 use crate::plan::streams::root_paths::RootPathList;
 use crate::plan::variants::VariantId;
-use crate::plan::variants::index::filter_name;
 use crate::plan::variants::optional::test_bit;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -70,7 +70,8 @@ pub(super) fn search<'d>(
 ) -> Witnesses<'d> {
     let limit = *filter_budget;
     let mut root_paths = RootPathList::new();
-    let suspects = list_targets(population, worker, published, &mut root_paths, filter_budget);
+    let mut matches = SearchMatches::default();
+    let suspects = list_targets(population, worker, published, (&mut root_paths, &mut matches), filter_budget);
     let Scratch { symbols, buffers, measures, .. } = &mut *worker.scratch;
     if buffers.targets.is_empty() && suspects.is_empty() {
         return Witnesses { root_paths, ..Witnesses::default() };
@@ -80,8 +81,8 @@ pub(super) fn search<'d>(
     // Tests have a budget of their own, since the filters may have used up theirs.
     let pattern_nodes = buffers.targets.iter().map(|target| &population.parts().pattern_nodes[target.pattern_node]);
     let test_count: usize = pattern_nodes.map(|node| node.test_operands().len().max(1)).sum();
-    let mut tests =
-        TestSearch::new(population, (document, symbols), measures, (limit, limit / (2 * test_count as u64 + 1)));
+    let searches = Searches { population, published, symbols, matches };
+    let mut tests = TestSearch::new(searches, measures, (limit, limit / (2 * test_count as u64 + 1)));
     tests.excluded = excluded_variants;
     let mut search = DocumentSearch {
         population,
@@ -114,31 +115,30 @@ pub(super) fn search<'d>(
 }
 
 /// Lists the pattern nodes that may occur in the document, and their ancestors. If there are any, looks up the symbols
-/// of the document. Adds the `root_paths` that may occur, and returns the pattern nodes whose doubt filters match.
+/// of the document. Adds the `root_paths` and `searches` that may occur, and returns the pattern nodes whose doubt filters match.
 fn list_targets(
     population: &Population,
     worker: &mut Worker,
     published: PublishedDocument<'_>,
-    root_paths: &mut RootPathList,
+    (root_paths, searches): (&mut RootPathList, &mut SearchMatches),
     filter_budget: &mut u64,
 ) -> BTreeSet<PatternNodeId> {
     let parts = population.parts();
     let matches = population.match_filters(worker, published.document, published.stream, filter_budget);
     let Scratch { symbols, cache, buffers, .. } = &mut *worker.scratch;
     let (snapshot, targets, order) = (&worker.snapshot, &mut buffers.targets, &mut buffers.order);
-    let id_of = |segment: usize, number: u32| filter_name(&snapshot.segments[segment].segment, number);
-    let undecided = matches.failures.iter().map(|failure| (id_of(failure.segment, failure.subscription), false));
     let (mut ids, mut suspects) = (SmallVec::<(PatternNodeId, bool), 8>::new(), BTreeSet::new());
     let reads_document = |source| {
         !published.is_derived || matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. })
     };
-    matches.iter().for_each(|(segment, number)| ids.push((id_of(segment as usize, number), true)));
-    ids.extend(undecided);
-    ids.retain(|(filter, _)| {
-        let root_path = population.root_paths.of_filter(*filter);
-        root_paths.extend(root_path);
-        root_path.is_none()
+    for_each_filter(snapshot, &matches, |filter, is_certain| {
+        if let Some(root_path) = population.root_paths.of_filter(filter) {
+            root_paths.push(root_path);
+        } else if !searches.add(population, filter, is_certain) {
+            ids.push((filter, is_certain));
+        }
     });
+    searches.sort();
     if ids.is_empty() {
         return suspects;
     }

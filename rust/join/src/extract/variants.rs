@@ -3,6 +3,7 @@
 //! A node whose inputs have occurred before gets its measure from a cache. For the other nodes, the index decides most
 //! variants together. The remaining variants are evaluated one by one, in rounds, so that an expensive variant fails alone.
 
+use super::searches::{ContextNodes, Searches};
 use super::thresholds::ThresholdSearch;
 use crate::collections::number_sets::{WORD_BITS, count_bits, flip, set_bits};
 use crate::plan::parts::{OperandId, PatternNode, QueryId};
@@ -36,6 +37,8 @@ const TREE_NODE_COST: u64 = 2;
 
 /// The work on one test for one document.
 struct Progress {
+    /// For a test with filters, how its context nodes lie, and for any other the candidates of each chunk.
+    layout: Option<ContextNodes>,
     candidates: Vec<Candidates>,
     /// The measure at each context node that has been evaluated.
     measures: BTreeMap<NodeId, Option<Measure>>,
@@ -46,6 +49,7 @@ pub(super) struct TestSearch<'s> {
     population: &'s Population,
     document: &'s Document,
     symbols: &'s DocumentSymbols,
+    searches: Searches<'s>,
     cache: &'s mut MeasureCache,
     progress: BTreeMap<OperandId, Progress>,
     thresholds: Vec<(VariantId, ThresholdSearch<'s>)>,
@@ -66,16 +70,17 @@ pub(super) struct TestSearch<'s> {
 
 impl<'s> TestSearch<'s> {
     pub(super) fn new(
-        population: &'s Population,
-        (document, symbols): (&'s Document, &'s DocumentSymbols),
+        searches: Searches<'s>,
         cache: &'s mut MeasureCache,
         (remaining, min_allowance): (u64, u64),
     ) -> TestSearch<'s> {
+        let Searches { population, symbols, .. } = searches;
         cache.sync_with(population.version());
         TestSearch {
             population,
-            document,
+            document: searches.published.document,
             symbols,
+            searches,
             cache,
             progress: BTreeMap::new(),
             thresholds: Vec::new(),
@@ -269,18 +274,61 @@ impl<'s> TestSearch<'s> {
 
     /// Evaluates all variants at some context nodes, and records their measures.
     fn evaluate(&mut self, operand: OperandId, test: &Test, context: TestContext, nodes: &[NodeId]) {
-        let (population, document) = (self.population, self.document);
         let mut progress = self.progress.remove(&operand).unwrap_or_else(|| Progress {
+            layout: None,
             candidates: Vec::new(),
             measures: BTreeMap::new(),
             remaining: self.allowance(),
         });
-        let Progress { candidates, remaining, .. } = &mut progress;
-        let allowance = *remaining;
+        let allowance = progress.remaining;
+        let (mut found, pending) = if test.has_filters {
+            self.decide_by_filters(operand, context, nodes, &mut progress)
+        } else {
+            self.decide_by_chunks(test, context, nodes, &mut progress)
+        };
+        self.evaluate_singly(test, pending, (&nodes[..found.len()], &mut found), &mut progress.remaining);
+        self.remaining = self.remaining.saturating_sub(allowance - progress.remaining);
+        for (node, words) in nodes.iter().zip(found) {
+            let measure = test.measure(&words);
+            if self.unsearched.is_empty() && self.excluded.is_none() && self.write_key(operand, test, *node).is_some() {
+                self.cache.insert(measure.clone());
+            }
+            progress.measures.insert(*node, measure);
+        }
+        self.progress.insert(operand, progress);
+    }
+
+    /// Like [`Self::decide_by_chunks`], for a test with filters.
+    fn decide_by_filters(
+        &self,
+        operand: OperandId,
+        context: TestContext,
+        nodes: &[NodeId],
+        Progress { layout, remaining, .. }: &mut Progress,
+    ) -> (Vec<Vec<u64>>, Vec<usize>) {
+        if self.searches.matches.word_count(operand) == 0 {
+            return (vec![Vec::new()], Vec::new());
+        }
+        let layout = *layout.get_or_insert_with(|| match context.levels {
+            None => ContextNodes::One,
+            Some(_) => with_half(remaining, |half| self.searches.context_nodes(operand, half)),
+        });
+        with_half(remaining, |half| self.searches.locate(operand, (nodes, layout), half))
+    }
+
+    /// Returns a bitmap of the variants that hold for each node, and the variants that must still be evaluated at all of
+    /// them. Without candidates no node has a measure, and only the first gets a bitmap, to be recorded in the cache.
+    fn decide_by_chunks(
+        &self,
+        test: &Test,
+        context: TestContext,
+        nodes: &[NodeId],
+        Progress { candidates, remaining, .. }: &mut Progress,
+    ) -> (Vec<Vec<u64>>, Vec<usize>) {
+        let (population, document) = (self.population, self.document);
         for chunk in &test.chunks[candidates.len()..] {
             candidates.push(with_half(remaining, |half| chunk.candidates(population, document, half)));
         }
-        // Without candidates no node has a measure, and only the first node is recorded in the cache.
         let has_candidates =
             candidates.iter().any(|chunk| !chunk.undecided.is_empty() || count_bits(&chunk.matched) > 0);
         let nodes = if has_candidates { nodes } else { &nodes[..1] };
@@ -301,16 +349,7 @@ impl<'s> TestSearch<'s> {
                 decided.iter().for_each(|decided| words[first / WORD_BITS..].copy_from_slice(&decided[at]));
             }
         }
-        self.evaluate_singly(test, pending, (nodes, &mut found), remaining);
-        self.remaining = self.remaining.saturating_sub(allowance - *remaining);
-        for (node, words) in nodes.iter().zip(found) {
-            let measure = test.measure(&words);
-            if self.unsearched.is_empty() && self.excluded.is_none() && self.write_key(operand, test, *node).is_some() {
-                self.cache.insert(measure.clone());
-            }
-            progress.measures.insert(*node, measure);
-        }
-        self.progress.insert(operand, progress);
+        (found, pending)
     }
 
     /// Sets the bits of the `pending` variants in the bitmap of each node at which they hold.

@@ -130,7 +130,7 @@ pub(crate) enum Choice {
     Variant,
     /// One test for all fields that have none of their own.
     Remainder,
-    /// The same test, for a search in a text and the conditions that are indexed with it.
+    /// One test for all searches in texts, and the conditions that are indexed with them.
     Search,
 }
 

@@ -127,6 +127,17 @@ impl QuietPeriods {
         }
     }
 
+    /// Whether [`Self::notified`] has a member. For a new key, the search ends at the first.
+    pub(crate) fn notifies_any(&self, result: GroupResult<'_>, cost: &mut u64) -> bool {
+        if self.log.timeline(result.group, result.values).is_some() {
+            return !self.notified(result, cost).is_empty();
+        }
+        MemberSubset::all(result.members).any(|corners| {
+            *cost += 1;
+            result.audience.decide(corners) != Some(false)
+        })
+    }
+
     /// See [`Timeline::prefers_bursts`].
     pub(crate) fn prefers_bursts(&self, result: GroupResult<'_>, queued: usize) -> bool {
         // A small group has no narrow audience, so its timeline need not be looked up.

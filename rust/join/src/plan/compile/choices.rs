@@ -4,8 +4,7 @@
 //! its nodes. The exception is an equality that every subscriber has, such as `customer = 'c7'`. A node has only one
 //! customer, so it is still stored once, and the nodes of different customers never meet in a join.
 //!
-//! The searches in texts at one step form a single variant, whichever fields they read. One word matches far more
-//! documents than the whole search does, and a test for each field would split its text into words again.
+//! The searches in texts at one step form a single variant, whichever fields they read (`plan/variants/searches.rs`).
 //!
 //! The structure is evaluated before all tests. So a costly equality becomes a test if it follows another
 //! conjunct, which may be there to guard it (`plan/variants/acceptance.rs`).
@@ -45,12 +44,13 @@ pub(crate) struct SkeletonHistory {
 pub(super) fn test_key(paths: &mut Paths, path: &DividedPath, position: usize, choice: Choice) -> Option<TestKey> {
     let field = path.conjuncts[position].field.clone();
     let cost = path.conjuncts[position].cost;
+    let key = TestKey { field, cost, comparison: None, is_search: choice == Choice::Search };
     match choice {
         Choice::Structure => None,
-        Choice::Threshold => Some(TestKey { field, cost, comparison: Some(path.intern_comparison(paths, position)) }),
-        Choice::Variant => Some(TestKey { field, cost, comparison: None }),
+        Choice::Threshold => Some(TestKey { comparison: Some(path.intern_comparison(paths, position)), ..key }),
+        Choice::Variant => Some(key),
         Choice::Remainder | Choice::Search => {
-            Some(TestKey { field: Field { names: Default::default(), ..field }, cost, comparison: None })
+            Some(TestKey { field: Field { names: Default::default(), ..key.field }, ..key })
         }
     }
 }
@@ -82,23 +82,17 @@ impl SkeletonHistory {
     ) -> Vec<Choice> {
         let mut choices = Vec::new();
         let mut kept_fields = BTreeSet::new();
-        let searches = path.conjuncts.iter().filter(|conjunct| conjunct.is_search);
+        let searches = path.conjuncts.iter().filter(|conjunct| conjunct.is_search && conjunct.is_selective);
         let searched_steps = BTreeSet::from_iter(searches.map(|conjunct| conjunct.field.context));
         for (position, conjunct) in path.conjuncts.iter().enumerate() {
             let choice = saved.next().unwrap_or_else(|| {
                 let choice = self.choose(paths, path, position, has_general_having);
-                let is_search = match choice {
-                    Choice::Variant | Choice::Remainder => conjunct.is_search,
-                    Choice::Structure if conjunct.is_search => !has_general_having,
-                    // In the structure, each rare value would get a test of its own, which searches the text again.
-                    Choice::Structure => {
-                        conjunct.constants == Constants::Equalities
-                            && !self.must_keep(conjunct, has_general_having)
-                            && searched_steps.contains(&conjunct.field.context)
-                    }
-                    Choice::Threshold | Choice::Search => false,
-                };
-                if is_search && sharing == Sharing::Conditions { Choice::Search } else { choice }
+                let is_searched = sharing == Sharing::Conditions && searched_steps.contains(&conjunct.field.context);
+                if is_searched && self.joins_search(conjunct, choice, has_general_having) {
+                    Choice::Search
+                } else {
+                    choice
+                }
             });
             match test_key(paths, path, position, choice) {
                 // It takes no room from the tests of fields, or from their values.
@@ -154,6 +148,21 @@ impl SkeletonHistory {
             return if has_room { Choice::Threshold } else { Choice::Structure };
         }
         if has_room || has_variants { Choice::Variant } else { Choice::Remainder }
+    }
+
+    /// Whether a conjunct becomes part of the search at its step, instead of the `choice` that it would get alone.
+    fn joins_search(&self, conjunct: &Conjunct, choice: Choice, has_general_having: bool) -> bool {
+        match choice {
+            Choice::Variant | Choice::Remainder | Choice::Search => conjunct.is_search,
+            Choice::Structure if conjunct.is_search => !has_general_having,
+            // In the structure, each rare value would get a test of its own, which reads the text again.
+            Choice::Structure => {
+                conjunct.constants == Constants::Equalities
+                    && conjunct.is_self_contained
+                    && !self.must_keep(conjunct, has_general_having)
+            }
+            Choice::Threshold => false,
+        }
     }
 
     fn must_keep(&self, conjunct: &Conjunct, has_general_having: bool) -> bool {

@@ -10,7 +10,7 @@ use super::selectivity::{selective_slots, slots_below};
 use super::split::{TestContext, as_predicate, build_path, context_of, steps_of};
 use super::thresholds::thresholds_in_condition;
 use sardonyx_query::ir::cells::{
-    Axis, Constant, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step, Type,
+    Axis, Constant, Expr, ExprId, Function, NONE, NodeTest, PathStart, Query, QueryBuilder, Step, Type,
 };
 use sardonyx_query::syntax::xscl::ast::Reference;
 use smallvec::SmallVec;
@@ -122,6 +122,15 @@ fn compares_fields(condition: Query<'_>, costs: &[Cost], id: ExprId) -> bool {
     }
 }
 
+/// Whether `condition`, which has no cells of other expressions, reads only the subtree of its node.
+fn reads_only_subtree(condition: Query<'_>) -> bool {
+    (0..=condition.root).all(|id| {
+        condition.as_step(id).is_none_or(|step| Cost::of_axis(step.axis) == Cost::Local)
+            && !matches!(condition.as_expr(id), Some(Expr::Path(PathStart::Root, _)))
+            && !condition.call(id).is_some_and(Function::reads_surroundings)
+    })
+}
+
 /// One operand of `and` in a predicate, or a whole predicate.
 #[derive(Clone, Debug)]
 pub(crate) struct Conjunct {
@@ -132,8 +141,12 @@ pub(crate) struct Conjunct {
     /// structures.
     pub(crate) is_sole_equality: bool,
     pub(crate) cost: Cost,
-    /// Whether it looks for words, substrings or patterns anywhere in a text.
+    /// Whether its node is an element, and it reads nothing outside that element.
+    pub(crate) is_self_contained: bool,
+    /// Whether it is self-contained, and looks for words, substrings or patterns anywhere in a text.
     pub(crate) is_search: bool,
+    /// Whether a document must have one of its constants.
+    pub(crate) is_selective: bool,
     /// The bound of its threshold, if it has exactly one.
     pub(crate) bound: Option<i64>,
     /// The positions of its thresholds among the parameters of the path.
@@ -185,7 +198,13 @@ fn mark_sole_equalities(conjuncts: &mut [Conjunct]) {
 
 impl Conjunct {
     /// `path` is the path that `builder` was copied from, and `bounds` are those of its parameters.
-    fn new(builder: &QueryBuilder, id: ExprId, context: TestContext, path: &CompiledPath, bounds: &[i64]) -> Conjunct {
+    fn new(
+        builder: &QueryBuilder,
+        id: ExprId,
+        (context, step): (TestContext, Step),
+        path: &CompiledPath,
+        bounds: &[i64],
+    ) -> Conjunct {
         let (own, root) = subexpression(builder, id);
         let condition = own.query(root);
         let thresholds = thresholds_in_condition(condition, &own.constants);
@@ -204,17 +223,24 @@ impl Conjunct {
         names.dedup();
         let parameters = slots_in_path.iter().filter_map(parameter_of).collect();
         let field = Field { context, names };
-        let mut calls = (0..=root).filter_map(|id| condition.as_expr(id).and_then(|_| condition.call(id)));
-        let is_search = calls.any(|call| {
-            matches!(call, Function::Search | Function::ContainsWords | Function::Contains | Function::Matches)
-        });
+        let cost = Cost::of(condition);
+        let is_element = matches!(step.axis, Axis::Child | Axis::Descendant)
+            && matches!(step.test, NodeTest::Name(_) | NodeTest::Any);
+        let is_self_contained = is_element && cost == Cost::Local && reads_only_subtree(condition);
+        let searches = |function| {
+            matches!(function, Function::Search | Function::ContainsWords | Function::Contains | Function::Matches)
+        };
+        let is_search = is_self_contained && (0..=root).filter_map(|id| condition.call(id)).any(searches);
+        let is_selective = !selective_slots(condition, root, None).is_empty();
         Conjunct {
             id,
             field,
             constants,
             is_sole_equality: false,
-            cost: Cost::of(condition),
+            cost,
+            is_self_contained,
             is_search,
+            is_selective,
             bound,
             parameters,
         }
@@ -239,7 +265,8 @@ impl DividedPath {
             let (fixed, movable) = predicates.split_at(last_position.map_or(0, |last| last + 1));
             let mut ids = Vec::new();
             movable.iter().for_each(|predicate| collect_conjuncts(&mut builder, *predicate, &mut ids));
-            conjuncts.extend(ids.into_iter().map(|id| Conjunct::new(&builder, id, context, path, bounds)));
+            conjuncts
+                .extend(ids.into_iter().map(|id| Conjunct::new(&builder, id, (context, steps[number]), path, bounds)));
             steps[number].predicates = builder.list(fixed);
         }
         mark_sole_equalities(&mut conjuncts);

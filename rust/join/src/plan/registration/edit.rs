@@ -294,6 +294,7 @@ impl Population {
         self.parts.count_conditions(&query, true);
         let outdated = [self.parts.loosen(&query), self.request_doubt_filters(&query)].concat();
         self.replace_filters(&outdated);
+        self.missing_filters.extend(self.parts.variants.request_filters(&query.references.variants));
         let id = self.queries.insert(query);
         if key.left.is_some() && !key.has_deadlines() {
             self.trie.insert(&key.edges, id);
@@ -337,9 +338,15 @@ impl Population {
         let mut builder = SegmentBuilder::default();
         for id in wanted {
             if let Some((variant, source)) = self.parts.variants.get(id).zip(self.source_of(id)) {
-                let QueryBuilder { cells, constants } = self.variant_filter(variant);
+                let filter = || {
+                    let QueryBuilder { cells, constants } = self.variant_filter(variant);
+                    (cells, constants)
+                };
+                if variant.has_filter {
+                    self.insert_filter(&mut builder, id, source, filter());
+                }
                 if variant.has_doubt_filter {
-                    self.insert_doubt_filter(&mut builder, id, source, (cells, constants));
+                    self.insert_doubt_filter(&mut builder, id, source, filter());
                 }
             } else {
                 self.insert_filters_of_node(&mut builder, id);
@@ -464,7 +471,8 @@ impl Population {
 
     pub(crate) fn release_parts(&mut self, references: &PartReferences) {
         for id in references.variants.iter().copied() {
-            if self.parts.variants.release(&self.paths, id).is_some_and(|variant| variant.has_doubt_filter) {
+            let released = self.parts.variants.release(&self.paths, id);
+            if released.is_some_and(|variant| variant.has_filter || variant.has_doubt_filter) {
                 self.stale_filters.push(id);
             }
         }

@@ -8,6 +8,7 @@
 
 use super::{Variant, VariantId};
 use crate::collections::number_sets::{WORD_BITS, flip, is_set};
+use crate::plan::parts::OperandId;
 use crate::plan::patterns::split::build_path;
 use crate::plan::population::Population;
 use sardonyx_document::{Document, NodeId};
@@ -35,17 +36,23 @@ pub(crate) fn filter_name(segment: &Segment, filter: u32) -> u32 {
 }
 
 impl Population {
-    /// Returns the filter for the documents in which a variant holds at some node. Its root is its last cell.
-    pub(crate) fn variant_filter(&self, variant: &Variant) -> QueryBuilder {
-        let (operand, nodes) = (&self.parts.operands[variant.operand], &self.parts.pattern_nodes);
+    /// The steps from the document node to the nodes at which a test is evaluated, without their predicates.
+    pub(crate) fn context_steps(&self, id: OperandId) -> Vec<Step> {
+        let (operand, nodes) = (&self.parts.operands[id], &self.parts.pattern_nodes);
         let mut steps: Vec<Step> = Vec::new();
         for node in std::iter::successors(nodes.get(operand.pattern_node), |node| nodes.get(node.key.parent?)) {
             let path = self.paths.get(node.key.path);
             let Expr::Path(_, first) = path.query().expr(path.query().root) else { continue };
-            let context = self.test_context(variant.operand).filter(|_| steps.is_empty());
+            let context = self.test_context(id).filter(|_| steps.is_empty());
             let own = path.query().steps(first).take(context.map_or(usize::MAX, |context| context.step_count));
             steps.splice(..0, own.map(|step| Step { predicates: NONE, ..step }));
         }
+        steps
+    }
+
+    /// Returns the filter for the documents in which a variant holds at some node. Its root is its last cell.
+    pub(crate) fn variant_filter(&self, variant: &Variant) -> QueryBuilder {
+        let mut steps = self.context_steps(variant.operand);
         let (condition, last) = (self.paths.get(variant.condition), steps.len() - 1);
         let mut builder = QueryBuilder { constants: condition.loosest_constants(), ..condition.builder() };
         steps[last].predicates = builder.list(&[condition.query().root]);

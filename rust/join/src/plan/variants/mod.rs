@@ -13,12 +13,13 @@
 //!
 //! A number may be reused, since its new subscriptions are too new to see the stored nodes. `index.rs` finds the variants
 //! that hold at a node, and `inputs.rs` finds the values on which that answer depends. `optional.rs` gives a pattern
-//! node the tests that its subscribers need, and `acceptance.rs` checks them together.
+//! node the tests that its subscribers need, and `acceptance.rs` checks them together. `searches.rs` indexes searches in texts.
 
 pub(crate) mod acceptance;
 pub(crate) mod index;
 pub(crate) mod inputs;
 pub(crate) mod optional;
+mod searches;
 
 use super::parts::{OperandId, PatternNodeId};
 use super::patterns::measures::Measure;
@@ -44,6 +45,8 @@ pub(crate) struct Variant {
     /// For an entry in a pattern table (`patterns/split.rs`): its number there, which is its bound, and its path as written.
     pub(crate) entry: Option<(i64, PathId)>,
     pub(crate) has_doubt_filter: bool,
+    /// Whether the filter index of the population has the variant (`searches.rs`).
+    pub(crate) has_filter: bool,
     ref_count: u32,
 }
 
@@ -72,6 +75,8 @@ pub(crate) struct Test {
     complemented_bounds: Durations,
     /// For a threshold, its only variant and the smallest bound of any query.
     pub(crate) threshold: Option<(VariantId, i64)>,
+    /// Whether all its variants are in the filter index of the population, and not in those of `chunks`.
+    pub(crate) has_filters: bool,
 }
 
 impl Test {
@@ -152,7 +157,8 @@ impl Variants {
             test.first_free += 1;
         }
         let number = wanted.unwrap_or(test.first_free);
-        let variant = Variant { operand, condition, number, entry, has_doubt_filter: false, ref_count: 1 };
+        let variant =
+            Variant { operand, condition, number, entry, has_doubt_filter: false, has_filter: false, ref_count: 1 };
         let id = self.by_id.insert(variant) + VARIANT_BIT;
         test.ids.insert_mut(key, id);
         test.count += 1;

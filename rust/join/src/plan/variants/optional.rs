@@ -34,6 +34,8 @@ pub(crate) struct TestKey {
     /// For a threshold, the condition with that threshold as its parameter. It is the only variant of its test, and the
     /// measure is a number instead of a set.
     pub(crate) comparison: Option<PathId>,
+    /// Whether the variants are searches in texts (`searches.rs`).
+    pub(crate) is_search: bool,
 }
 
 /// What one subscriber asks of an optional test.
