@@ -331,3 +331,37 @@ def test_a_condition_fails_whatever_the_result_depends_on(strategy: str, conditi
     broker.register("q", query, language="xquery")
     (error,) = broker.match_batch(["<a><p>x</p><p>x</p></a>"]).errors["kind"].to_pylist()
     assert error == "dynamic_error"
+
+
+STRING_RESULTS = [
+    "<r n='a{string($o/x)}b'>{string($o/@k)}</r>",
+    "<r>{string($o/x)}{string($o/y)}-{string($o/x), string($o/none), string($o), $o/none, string($o/y), $o/y, string($o/x)}</r>",
+    "string($o/x)",
+    "(string($o/none), <e/>, string($o/y))",
+    "<r>{string($o/none), $o/@k}</r>",
+    "<r>{string($o/x), $o/@k}</r>",
+    "<r>{string($o/x), 1, string(/a/o[1]/y), for $y in $o/y return string($y/text()[1])}</r>",
+    "<r>{string($o/x[xs:int(.) > 1])}</r>",
+]
+
+
+@pytest.mark.parametrize("strategy", ["F", "shared"])
+def test_string_of_a_path_gives_the_results_and_errors_of_the_evaluator(strategy: str) -> None:
+    queries = [f"for $o in /a/o where $o/@k = 'k' return {result}" for result in STRING_RESULTS]
+    queries += ["<r>{string(/a/o/x)}</r>", "<r>{string(/a/o/x), /a/o/y}</r>", "string(/a/none)"]
+    payloads = [
+        "<a><o k='k'><x>2</x><y>&lt;<i>b</i>c</y></o><o k='k'><y/></o><o><x>1</x><x>no</x></o></a>",
+        "<a><o k='k'><x>3</x></o></a>",
+        "<a><o k='k'><x>3</x><x>4</x><y/></o></a>",
+    ]
+
+    def outcome(strategy: str) -> tuple[Any, Any]:
+        broker = Broker(BrokerSettings(strategy=strategy))
+        assert not broker.register_many((str(n), query, "xquery") for n, query in enumerate(queries)).refused
+        report = broker.match_batch(payloads)
+        return report.results(), report.errors.to_pylist()
+
+    results, errors = outcome(strategy)
+    assert (results, errors) == outcome("naive")
+    assert results[0]["2"] == "2 "
+    assert sum("XPTY0004" in error["message"] for error in errors) > 5
