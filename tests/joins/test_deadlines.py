@@ -217,7 +217,8 @@ def test_a_limited_advance_stops_at_the_same_deadline_after_a_restart(tmp_path: 
 
 
 def test_a_partner_without_room_leaves_the_absence_undecided(tmp_path: Path) -> None:
-    broker = broker_of({"s": UNSHIPPED}, state_bytes=5_000)
+    shows_shipments = "/ship[id->a] FOLLOWED BY{a = b, 10} /return[id->b]"
+    broker = broker_of({"s": UNSHIPPED, "returns": shows_shipments}, state_bytes=5_000)
     broker.publish_many([doc("o1", 0, "order", id=1), doc("o2", 0, "order", id=2)])
     assert letters(broker.publish(doc("p", 1, "ship", id=1, note="x" * 5_000))) == [("state_limit", None, "p")]
     report = restarted(broker, tmp_path).publish(doc("t", 99, "tick"))

@@ -177,6 +177,7 @@ def test_a_request_that_has_waited_in_a_source_may_have_happened_since(reply, wi
 def test_a_refused_reply_leaves_only_the_windows_undecided_that_reach_it():
     broker = joining(UNANSWERED.format("1 h"), state_bytes=20_000)
     broker.register("wide", UNANSWERED.format("-1 h TO 1 h"), language="xscl")
+    broker.register("shows replies", "/reply[id->a] FOLLOWED BY{a = b, 1 h} /thanks[id->b]", language="xscl")
     assert broker.publish_many([event("reply", 0, "x" * 30_000), event("request", 1800)]).dead_letters
     report = broker.advance(END)
     assert [[each.subscription_id for each in own] for own in (report, report.dead_letters)] == [["j"], ["wide"]]

@@ -91,24 +91,28 @@ pub(super) fn emit_timer_results(
     outcome
 }
 
-/// Emits a notification that a quiet period has held, and joins its published result, with the budget of a document.
+/// Emits notifications that quiet periods have held until one time, and joins their published results, with the budget of
+/// a document. Dead letters name the document of the first.
 pub(super) fn emit_released(
     population: &Population,
     engine: &mut Engine,
-    notification: &Notification,
-    keys: &KeyDigests,
+    released: &[(Notification, KeyDigests)],
     run: &TimerRun<'_>,
 ) -> Outcome {
     let TimerRun { number, now, output, .. } = *run;
-    let Some(recipient) = population.number_of(&notification.subscription_id) else { return Outcome::default() };
-    let trigger = Trigger { number, time: notification.content.time, now, output, allowance: 0 };
+    let Some((Notification { content, .. }, _)) = released.first() else { return Outcome::default() };
+    let trigger = Trigger { number, time: content.time, now, output, allowance: 0 };
     let mut outcome = within_budget(population, engine, trigger, Vec::new(), &|attempt| {
-        if !attempt.budget.is_excluded(&attempt.payer(recipient)) {
-            attempt.emit(recipient, notification.clone(), None, || keys.clone());
+        for (notification, keys) in released {
+            if let Some(recipient) = population.number_of(&notification.subscription_id)
+                && !(attempt.budget.has_exclusions() && attempt.budget.is_excluded(&attempt.payer(recipient)))
+            {
+                attempt.emit(recipient, notification.clone(), None, || keys.clone());
+            }
         }
         true
     });
-    outcome.attribute_to_timer(number, notification.content.documents.last(), notification.content.time);
+    outcome.attribute_to_timer(number, content.documents.last(), content.time);
     outcome
 }
 

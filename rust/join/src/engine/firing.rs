@@ -111,11 +111,13 @@ fn release_quiet_results(
 ) {
     let is_unread = engine.state.watermarks.is_unread(due.set, due.timer.due);
     engine.load_before_release(population, due.set, due.timer.due);
-    for (mut notification, keys) in engine.quiet.release(population, due.set, due.timer.due, &mut engine.state.timers) {
-        if is_unread {
-            notification.uncertainty = Some(Uncertainty::UnreadInput);
-        }
-        outcome.add(emit_released(population, engine, &notification, &keys, run));
+    let mut released = engine.quiet.release(population, due.set, due.timer.due, &mut engine.state.timers);
+    for (notification, _) in released.iter_mut().filter(|_| is_unread) {
+        notification.uncertainty = Some(Uncertainty::UnreadInput);
+    }
+    // Only a published result spends anything, and needs a budget of its own.
+    for together in released.chunk_by(|_, _| !population.publishes()) {
+        outcome.add(emit_released(population, engine, together, run));
     }
 }
 

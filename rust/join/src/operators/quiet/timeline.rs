@@ -167,6 +167,9 @@ impl Timeline {
     ) -> MemberSubset<'t> {
         let (min, max) = members.corners();
         let suppressors = || self.suppressors(time, max[axes::PERIOD]);
+        if suppressors().next().is_none() {
+            return audience.members(members, cost);
+        }
         // No older entry silences a member that the newest dominating entry does not.
         let dominating = suppressors().inspect(|_| *cost += 1).find(|(_, earlier)| earlier.includes(audience));
         let longest_period = dominating.map_or(i64::MAX, |(age, _)| age - 1);

@@ -9,11 +9,15 @@
 //! same way.
 
 use super::arrival::Arrival;
+use super::moment::SeriesRow;
 use super::sliding::{SeriesView, SlidingTotals};
 use crate::plan::parts::QueryId;
 use crate::plan::totals::amount::{Amount, Decimal};
 use crate::plan::totals::rising_index::{MergeSortNode, MergeSortTree, RisingIndex, TotalCondition};
 use std::ops::Range;
+
+/// Above leaves that few values count for, only one in this many levels of the tree is added up.
+const SPARSE_LEVELS: u32 = 4;
 
 /// A condition that holds with the rows of a timestamp, and not without them.
 #[derive(Clone, Debug)]
@@ -120,22 +124,42 @@ impl MergeSortTree {
         {
             return 1;
         }
+        // If a row passes few variants, as with a search for each subscriber, most nodes above a leaf have one child that
+        // sees it, and hardly any value counts for all their conditions. Their sums would rule out little.
+        let bounds = (&node.bounds.0, &node.bounds.1);
+        let passes_few = |row: &SeriesRow| row.measures.as_ref().is_some_and(|own| own.passes_few(bounds));
+        let is_sparse = arrival.rows.iter().all(passes_few);
+        if is_sparse && !node.ranks.len().ilog2().is_multiple_of(SPARSE_LEVELS) {
+            return self.search_children(node, arrival, sliding, crossed);
+        }
         let wide = arrival.sums(&widest, sliding);
-        let narrow = if node.children.is_some() { arrival.sums(&SeriesView::narrowest(node), sliding) } else { wide };
+        let narrow = match node.children {
+            None => wide,
+            Some(_) if is_sparse => Default::default(),
+            Some(_) => arrival.sums(&SeriesView::narrowest(node), sliding),
+        };
         let before = narrow.0.positive + wide.0.negative;
         let after = wide.0.positive + wide.1.positive + narrow.0.negative + narrow.1.negative;
         let ranks = self.ranks_between(node, (before, after));
         if ranks.is_empty() {
             return 1;
         }
-        let Some(children) = node.children else {
+        if node.children.is_none() {
             self.push_crossed(ranks, Decimal { amount: after, scale: wide.0.scale.max(wide.1.scale) }, crossed);
-            return 1;
-        };
-        1 + children
-            .map(|child| self.search_filtered(&self.nodes[child], arrival, sliding, crossed))
-            .iter()
-            .sum::<u64>()
+        }
+        self.search_children(node, arrival, sliding, crossed)
+    }
+
+    /// Returns the number of nodes visited, including `node`.
+    fn search_children(
+        &self,
+        node: &MergeSortNode,
+        arrival: &Arrival<'_>,
+        sliding: &mut SlidingTotals,
+        crossed: &mut Vec<CrossedCondition>,
+    ) -> u64 {
+        let children = node.children.iter().flatten();
+        1 + children.map(|child| self.search_filtered(&self.nodes[*child], arrival, sliding, crossed)).sum::<u64>()
     }
 
     fn push_crossed(&self, ranks: &[u32], total: Decimal, crossed: &mut Vec<CrossedCondition>) {

@@ -3,7 +3,7 @@
 //! Totals on `/payment[amount > 50]` and `/payment[amount > 90]` share a series. So each value keeps the measures of
 //! its root, and counts only for the totals whose bounds those measures reach.
 
-use crate::collections::number_sets::SetPool;
+use crate::collections::number_sets::{NumberSet, SetPool};
 use crate::plan::patterns::measures::Measure;
 use crate::plan::totals::block_bounds::BlockBounds;
 use sardonyx_index::bytes::{Read, Reader, Writer};
@@ -117,6 +117,16 @@ impl RowMeasures {
         self.per_root.iter().any(|measures| {
             measures.decisions((loosest, strictest)).all(|decision| decision == Some(true))
                 && (!self.is_exact || loosest.reaches(&measures.limits()))
+        })
+    }
+
+    /// Whether the value counts for hardly any of the variants between `loosest` and `strictest`.
+    pub(super) fn passes_few(&self, (loosest, strictest): (&BlockBounds, &BlockBounds)) -> bool {
+        self.per_root.iter().all(|measures| {
+            let mut numbered = measures.0.iter().enumerate();
+            numbered.any(|(number, measure)| {
+                loosest.get(number) < strictest.get(number) && measure.as_set().is_some_and(NumberSet::is_sparse)
+            })
         })
     }
 
