@@ -1,12 +1,13 @@
 """Blocks that search texts hold where the naive matcher says that their filters do, and share the work of filters."""
 
+import json
 import re
 from datetime import UTC, datetime, timedelta
 from random import Random
 
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, _core
+from sardonyx import Broker, BrokerSettings, Document, Limits, _core
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 WORDS = [f"w{number}x" for number in range(12)]
@@ -53,7 +54,10 @@ LAYOUTS = {
     "root": ("/entry", entry),
     "one": ("/feed/entry", lambda random, n: feed(random, [entry(random, n)])),
     "several": ("/feed/entry", lambda random, n: feed(random, [entry(random, n + at) for at in range(3)])),
-    "nested": ("//entry", lambda random, n: feed(random, [entry(random, n, entry(random, n + 1)), entry(random, n + 2)])),
+    "nested": (
+        "//entry",
+        lambda random, n: feed(random, [entry(random, n, entry(random, n + 1)), entry(random, n + 2)]),
+    ),
 }
 
 
@@ -90,7 +94,10 @@ def test_searches_hold_at_the_nodes_of_the_naive_matcher_through_edits_and_a_res
             broker.joins.restore(state)
         ids, time = range(10 * step, 10 * step + 3), START + timedelta(days=step)
         payload, end = payload_of(random, ids[0]), "<end>" + "".join(f"<id>{id_}</id>" for id_ in ids) + "</end>"
-        stream = [Document(f"d{step}", payload, timestamp=time), Document(f"e{step}", end, timestamp=time + timedelta(0, 1))]
+        stream = [
+            Document(f"d{step}", payload, timestamp=time),
+            Document(f"e{step}", end, timestamp=time + timedelta(0, 1)),
+        ]
         reports += [broker.publish_many(stream), broker.advance(time + timedelta(hours=2))]
         expected += naive_matches(blocks, payload, ids)
     assert not any(report.dead_letters for report in reports)
@@ -123,3 +130,30 @@ def test_a_logged_batch_of_release_0_7_0_gives_each_field_a_test_of_its_own():
 
     by_fields = index("starts-with").join_placements()
     assert _core.upgrade_placements(index("contains"), 5, None) == by_fields != index("contains").join_placements()
+
+
+def many_searches(path, **settings):
+    broker = Broker(BrokerSettings(threads=1, **settings))
+    blocks = {str(n): f"{path}[sx:search(title, 'w{n}x')]" for n in range(COUNT)}
+    assert not broker.register_many(rows(blocks, RULES["pair"])).refused
+    return broker
+
+
+END = "<end>" + "".join(f"<id>{n}</id>" for n in range(20)) + "</end>"
+OWN_ENTRIES = {(str(n), f"<r>{n}</r>") for n in range(20)}
+
+
+def test_the_records_of_a_json_document_are_searched_separately():
+    broker = many_searches("//entry", limits=Limits(json_documents=True))
+    payload = json.dumps({"entry": [{"id": n, "title": f"a w{n}x", "note": None} for n in range(20)]})
+    assert {(item.subscription_id, item.result) for item in broker.publish_many([payload, END])} == OWN_ENTRIES
+
+
+def test_a_search_that_exceeds_the_budget_fails_alone():
+    broker = many_searches("/feed/entry", limits=Limits(cost_limit=300_000))
+    costly = f"/feed/entry[contains({'concat(text, ' * 20}text{')' * 20}, 'z')]"
+    broker.register_many(rows({"costly": costly}, RULES["pair"]))
+    entries = "".join(f"<entry><id>{n}</id><title>w{n}x</title><text>{'y' * 5000}</text></entry>" for n in range(20))
+    report = broker.publish_many([f"<feed>{entries}</feed>", END])
+    assert {(item.subscription_id, item.result) for item in report} == OWN_ENTRIES
+    assert {(letter.kind, letter.subscription_id) for letter in report.dead_letters} == {("cost_limit", "costly")}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from benchmarks import optional_conditions, stateful
+from benchmarks import generated, optional_conditions, stateful, text_joins
 from benchmarks.esper import beside_esper
 from benchmarks.operators import OPERATORS, Operator
 
@@ -15,6 +15,11 @@ def test_near_misses_add_no_notifications(operator: Operator) -> None:
     many, few, ratio = stateful.shared(operator, 300, customers=30, rounds=1)
     assert many.details["notifications"] == few.details["notifications"] > 0
     assert ratio.name == f"{operator.name}, 300 against 3"
+
+
+def test_a_join_on_articles_keeps_little_more_than_without_results() -> None:
+    for figure in text_joins.compare_states(generated.citations(12)):
+        assert 1 < figure.value < figure.details["with SELECT *"] / figure.details["bytes for a document"]
 
 
 def test_optional_conditions_take_at_most_twice_the_state_of_the_padded_form() -> None:
