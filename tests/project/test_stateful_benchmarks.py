@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from benchmarks import optional_conditions, stateful
+from benchmarks import generated, optional_conditions, stateful, text_joins
 from benchmarks.esper import beside_esper
 from benchmarks.operators import OPERATORS, Operator, Passes, broker_of
 
@@ -25,6 +25,11 @@ def test_single_calls_have_the_answers_of_a_batch(operator: Operator) -> None:
     passes = Passes(broker_of(queries), operator.events(20, 120))
     in_batch = [(row["subscription_id"], tuple(row["documents"])) for row in passes.run()[0].to_pylist()]
     assert sorted((each.subscription_id, each.documents) for each in passes.run_singly()[0]) == sorted(in_batch) != []
+
+
+def test_a_join_on_articles_keeps_little_more_than_without_results() -> None:
+    for figure in text_joins.compare_states(generated.citations(12)):
+        assert 1 < figure.value < figure.details["with SELECT *"] / figure.details["bytes for a document"]
 
 
 def test_optional_conditions_take_at_most_twice_the_state_of_the_padded_form() -> None:

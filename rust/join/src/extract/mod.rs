@@ -6,6 +6,9 @@
 pub(crate) mod doubts;
 mod mentions;
 mod search;
+mod searches;
+mod tasks;
+pub(crate) mod texts;
 mod thresholds;
 pub(crate) mod time_form;
 pub mod value_text;

@@ -22,6 +22,7 @@ use sardonyx_index::SegmentBuilder;
 use sardonyx_query::ir::cells::{Cell, Constant, QueryBuilder};
 use sardonyx_query::syntax::xscl::ast::{Normal, OperatorKind, Select};
 use sardonyx_transform::evaluate::StandaloneProgram;
+use sardonyx_transform::projection::reads_of_variables;
 use smallvec::SmallVec;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -153,7 +154,8 @@ impl Population {
             Select::Construct { module, variables } => {
                 let (constructor, blocks) =
                     (Arc::new(StandaloneProgram::new(&module)), variables.iter().map(|at| at.block).collect());
-                (ResultTemplate::Constructed { constructor, blocks }, Some(module.body))
+                let reads = reads_of_variables(&module, variables.len()).into();
+                (ResultTemplate::Constructed { constructor, blocks, reads }, Some(module.body))
             }
         };
         let total = parsed.total.map(|total| TotalNames {
@@ -199,6 +201,7 @@ impl Population {
         subscription.result_class = subscription.compute_result_class();
         subscription.quiet_group = self.find_quiet_group(&subscription, body);
         self.count_late_readers(&subscription, true);
+        self.count_result_reads(&subscription, true);
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
@@ -291,6 +294,7 @@ impl Population {
         self.parts.count_conditions(&query, true);
         let outdated = [self.parts.loosen(&query), self.request_doubt_filters(&query)].concat();
         self.replace_filters(&outdated);
+        self.missing_filters.extend(self.parts.variants.request_filters(&query.references.variants));
         let id = self.queries.insert(query);
         if key.left.is_some() && !key.has_deadlines() {
             self.trie.insert(&key.edges, id);
@@ -334,9 +338,15 @@ impl Population {
         let mut builder = SegmentBuilder::default();
         for id in wanted {
             if let Some((variant, source)) = self.parts.variants.get(id).zip(self.source_of(id)) {
-                let QueryBuilder { cells, constants } = self.variant_filter(variant);
+                let filter = || {
+                    let QueryBuilder { cells, constants } = self.variant_filter(variant);
+                    (cells, constants)
+                };
+                if variant.has_filter {
+                    self.insert_filter(&mut builder, id, source, filter());
+                }
                 if variant.has_doubt_filter {
-                    self.insert_doubt_filter(&mut builder, id, source, (cells, constants));
+                    self.insert_doubt_filter(&mut builder, id, source, filter());
                 }
             } else {
                 self.insert_filters_of_node(&mut builder, id);
@@ -411,6 +421,7 @@ impl Population {
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
         self.count_late_readers(&subscription, false);
+        self.count_result_reads(&subscription, false);
         self.count_subscription(&subscription.steps, subscription.since, false);
         for query in subscription.steps.iter().rev() {
             self.release_query(*query);
@@ -460,7 +471,8 @@ impl Population {
 
     pub(crate) fn release_parts(&mut self, references: &PartReferences) {
         for id in references.variants.iter().copied() {
-            if self.parts.variants.release(&self.paths, id).is_some_and(|variant| variant.has_doubt_filter) {
+            let released = self.parts.variants.release(&self.paths, id);
+            if released.is_some_and(|variant| variant.has_filter || variant.has_doubt_filter) {
                 self.stale_filters.push(id);
             }
         }
