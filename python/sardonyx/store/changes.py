@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -26,6 +26,31 @@ CHANGED = pa.schema([("number", pa.int64()), *SCHEMA])
 """Columns of `Changes.registered`."""
 
 _log = logging.getLogger("sardonyx")
+
+# Each edit of a subscription runs these, and building one costs several times as much as running it.
+_known = tables.subscription.c
+_gone = tables.unregistered.c
+_former = tables.former_subscription.c
+_SINCE = sa.bindparam("since", type_=sa.BigInteger)
+_IN_FORCE = sa.select(*(_known[name] for name in CHANGED.names)).where(IS_IN_FORCE)
+_AT_ONCE = _IN_FORCE.where(_known.delay_seconds.is_(None))
+_REGISTERED = _AT_ONCE.where(_known.version > _SINCE)
+_UNREGISTERED = sa.union_all(
+    sa.select(_gone.subscription, _gone.subscription_id).where(_gone.version > _SINCE),
+    # Those with a delay are not there for whoever matches at once.
+    sa.select(_known.number, _known.subscription_id).where(
+        _known.version > _SINCE, _known.delay_seconds.is_not(None) | ~IS_IN_FORCE
+    ),
+)
+_DELAYED = sa.union_all(
+    _IN_FORCE.where(_known.version > _SINCE, _known.delay_seconds.is_not(None)),
+    sa.select(-_former.number, *(_former[name] for name in FIELDS)).where(_former.until_version > _SINCE),
+)
+_WITH_LOOKUPS = _IN_FORCE.where(_known.query.contains(FUNCTION))
+_CHANGED_WITH_LOOKUPS = _WITH_LOOKUPS.where(_known.version > _SINCE)
+_REMOVED_IDS = sa.select(_gone.subscription_id).where(_gone.version > _SINCE)
+_ALL_AREAS = sa.select(_known.subscription_id, _known.area).where(_known.area.is_not(None))
+_CHANGED_AREAS = sa.select(_known.subscription_id, _known.area).where(_known.version > _SINCE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,49 +84,35 @@ def committed_changes(store: Database, since: int) -> Iterator[Changes]:
 @contextmanager
 def read_changes(connection: sa.Connection, since: int) -> Iterator[Changes]:
     """The changes after a version, in the connection's snapshot."""
-    known, gone, former = tables.subscription.c, tables.unregistered.c, tables.former_subscription.c
-    # Those with a delay are not there for whoever matches at once.
-    is_absent = known.delay_seconds.is_not(None) | ~IS_IN_FORCE
-    removed = sa.union_all(
-        sa.select(gone.subscription, gone.subscription_id).where(gone.version > since),
-        sa.select(known.number, known.subscription_id).where(known.version > since, is_absent),
-    )
-    columns = [known[name] for name in CHANGED.names]
-    current = sa.select(*columns).where(known.version > since, known.delay_seconds.is_(None), IS_IN_FORCE)
-    unregistered = [(number, name) for number, name in connection.execute(removed)] if since else []
-    delayed = sa.union_all(
-        sa.select(*columns).where(known.version > since, known.delay_seconds.is_not(None), IS_IN_FORCE),
-        sa.select(-former.number, *(former[name] for name in FIELDS)).where(former.until_version > since),
-    )
-    with closing(as_tables(connection, current)) as registered, closing(as_tables(connection, delayed)) as waiting:
+    given = {"since": since}
+    unregistered = [(number, name) for number, name in connection.execute(_UNREGISTERED, given)] if since else []
+    with (
+        closing(as_tables(connection, _REGISTERED, parameters=given)) as registered,
+        closing(as_tables(connection, _DELAYED, parameters=given)) as waiting,
+    ):
         yield Changes(version_of(connection), unregistered, registered, waiting)
 
 
 def read_in_force(connection: sa.Connection, subscription_ids: Sequence[str]) -> Iterator[pa.Table]:
     """Those of some subscriptions that are matched at once, as `Changes.registered` has them."""
-    known = tables.subscription.c
-    rows = sa.select(*(known[name] for name in CHANGED.names)).where(known.delay_seconds.is_(None), IS_IN_FORCE)
     for start in range(0, len(subscription_ids), 1000):
-        yield from as_tables(connection, rows.where(known.subscription_id.in_(subscription_ids[start : start + 1000])))
+        is_named = _known.subscription_id.in_(subscription_ids[start : start + 1000])
+        yield from as_tables(connection, _AT_ONCE.where(is_named))
 
 
 def read_with_lookups(connection: sa.Connection, since: int, until: int | None = None) -> Iterator[pa.Table]:
     """Of `Changes.registered`, the filters that use look-ups; with `until`, none that changed after that version."""
-    known = tables.subscription.c
-    rows = sa.select(*(known[name] for name in CHANGED.names)).where(
-        known.query.contains(FUNCTION), IS_IN_FORCE, known.version > since if since else sa.true()
-    )
-    for table in as_tables(connection, rows if until is None else rows.where(known.version <= until)):
+    rows = _CHANGED_WITH_LOOKUPS if since else _WITH_LOOKUPS
+    rows = rows if until is None else rows.where(_known.version <= until)
+    for table in as_tables(connection, rows, parameters={"since": since}):
         yield table.take(pa.array(rows_with_lookups(table), pa.int64()))
 
 
 def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | None]:
     """All areas; or the area, or None, of each subscription that was registered or removed after a version."""
-    known, gone = tables.subscription.c, tables.unregistered.c
-    removed = () if since is None else connection.scalars(sa.select(gone.subscription_id).where(gone.version > since))
-    changed = known.area.is_not(None) if since is None else known.version > since
-    rows = sa.select(known.subscription_id, known.area).where(changed)
-    return dict.fromkeys(removed) | {row.subscription_id: row.area for row in connection.execute(rows)}
+    removed = () if since is None else connection.scalars(_REMOVED_IDS, {"since": since})
+    rows = connection.execute(_ALL_AREAS if since is None else _CHANGED_AREAS, {"since": since})
+    return dict.fromkeys(removed) | {row.subscription_id: row.area for row in rows}
 
 
 def withdrawn(connection: sa.Connection, since: int) -> set[str]:
@@ -129,9 +140,9 @@ def has_trace(connection: sa.Connection, version: int) -> bool:
     return bool(connection.scalar(sa.select(sa.or_(*traces))))
 
 
-def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED) -> Generator[pa.Table]:
+def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED, parameters: Mapping[str, object] | None = None) -> Generator[pa.Table]:
     """The result of a query, `ROWS` at a time."""
-    with connection.execute(query, execution_options={"yield_per": ROWS}) as rows:
+    with connection.execute(query, parameters, execution_options={"yield_per": ROWS}) as rows:
         for part in rows.partitions():
             yield bulk.as_table(part, schema)
 

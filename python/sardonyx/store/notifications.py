@@ -127,6 +127,7 @@ _AMONG = {
 
 _batch, _notification, _held = tables.notification_batch.c, tables.notification.c, tables.held_notification.c
 _BATCH_SIZE = sa.func.json_array_length(sa.cast(_batch.subscription_ids, sa.JSON().with_variant(sa.Text, "sqlite")))
+_LAST_BATCH = sa.select(sa.func.max(_batch.number))
 _ASKED = 250
 _NUMBERS: Any = sa.bindparam("numbers", expanding=True)
 _QUEUED_FOR = sa.select(*_batch["document", "subscription_ids"]).where(_batch.document.in_(_NUMBERS))
@@ -432,7 +433,8 @@ def _parts[Item](items: Sequence[Item], size_of: Callable[[Item], int]) -> Itera
 
 def flush(connection: sa.Connection, limit: int | None = None) -> None:
     """Turn the oldest batches into rows: all, or until `limit` rows are written."""
-    last = connection.scalar(sa.select(sa.func.max(_batch.number))) or 0
+    if not (last := connection.scalar(_LAST_BATCH)):
+        return
     queue = sa.select(_batch.number).where(_batch.number <= last).order_by(_batch.number)
     head = written = 0
     while head < last and (limit is None or written < limit):

@@ -52,6 +52,10 @@ _AHEAD_MS = 86_400_000
 _key, _suppressed, _total = tables.once_key.c, tables.suppressed.c, tables.suppressed_total.c
 _known, _former, _gone = tables.subscription.c, tables.former_subscription.c, tables.unregistered.c
 _TERMS = ("once_per", "namespaces", "ignore_namespaces", "once_per_seconds", "area", "delay_seconds", "stream")
+_RULES = sa.select(_known.subscription_id, _known.number, _known.changed_at, *_known[_TERMS]).where(
+    _known.once_per.is_not(None), _known.language != "xscl"
+)
+_CHANGED_RULES = _RULES.where(_known.version > sa.bindparam("since"))
 
 
 def _statements(template: str, *types: str) -> dict[str, str]:
@@ -152,13 +156,9 @@ KeysOf = Callable[[Document, Sequence[str]], Keys]
 
 def read_rules(connection: sa.Connection, since: int | None = None, name: str | None = None) -> dict[str, Rule]:
     """By id, the rules of all subscriptions, of those that were registered after a version, or of one."""
-    asked = sa.select(_known.subscription_id, _known.number, _known.changed_at, *_known[_TERMS]).where(
-        _known.once_per.is_not(None),
-        _known.language != "xscl",
-        sa.true() if since is None else _known.version > since,
-        sa.true() if name is None else _known.subscription_id == name,
-    )
-    return {row.subscription_id: Rule.of(row.number, row, row.changed_at) for row in connection.execute(asked)}
+    asked = _RULES if since is None else _CHANGED_RULES
+    rows = connection.execute(asked if name is None else asked.where(_known.subscription_id == name), {"since": since})
+    return {row.subscription_id: Rule.of(row.number, row, row.changed_at) for row in rows}
 
 
 def key_paths(connection: sa.Connection) -> dict[str | None, set[KeyPath]]:

@@ -13,14 +13,13 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from functools import cache, partial
 from typing import Any, Protocol
 
 import pyarrow as pa
 import pyarrow.compute as pc
 import sqlalchemy as sa
-from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx import _core
 from sardonyx.errors import (
@@ -37,9 +36,9 @@ from sardonyx.registering import Refuses
 from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, status, tables
 from sardonyx.store.changes import ROWS, as_tables
-from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, may_rebuild
 from sardonyx.store.documents import LONGEST_NAME, is_storable
+from sardonyx.store.incoming import Incoming, incoming_for, keeping_delayed
 from sardonyx.store.joins import chained_pauses, first_replays, join_rebuilds
 from sardonyx.store.joins.orphans import Orphans
 from sardonyx.store.prefixes import prefix_of
@@ -48,7 +47,6 @@ from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.refusals import careful_mode
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.status import IS_IN_FORCE, IS_PAUSED, IS_SUSPENDED, PAUSED, STATUS, Status
-from sardonyx.store.stopped_matches import removal_statements
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.cautions import Cautions, caution
@@ -70,7 +68,6 @@ KEPT = {name: 1 << bit for bit, name in enumerate((*FIELDS[2:], *OPTIONS.names))
 """The fields that an imported row may omit, with their bits. The first bits are those of `tabular.lacking_bits`."""
 OMITTED = pa.field("omitted", pa.uint16())
 """A column of imports: the bits of the fields that a row lacks. Their stored values stay unless the call has one."""
-_COLUMNS = (*FIELDS, *OPTIONS.names)
 _SEEN = pa.field("seen_version", pa.int64())
 """The version of the stored subscription with whose fields an imported row was validated."""
 _STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, *STATUS, OMITTED, _SEEN, ("batch", pa.int64()), ("row", pa.int64())])
@@ -88,6 +85,11 @@ _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
 
 _subscription = tables.subscription.c
+_LOCK_VERSION = sa.select(tables.store.c.version).with_for_update()
+_NEXT_VERSION = sa.update(tables.store).values(version=tables.store.c.version + 1).returning(tables.store.c.version)
+_PAUSED_OF_VERSION = sa.select(_subscription.subscription_id).where(
+    IS_PAUSED, _subscription.version == sa.bindparam("version")
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -510,8 +512,8 @@ class Registration:
                     self._note_streams(table)
                 if self._policy.follower is not None:
                     self._policy.follower.move(connection)
-            paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
-            self._paused += (shown(name) for name in connection.scalars(paused) if name not in paused_on_request)
+            paused = connection.scalars(_PAUSED_OF_VERSION, {"version": version})
+            self._paused += (shown(name) for name in paused if name not in paused_on_request)
             self._pause_refused_off(connection, version)
             self._orphaned += orphans.settle()
             if self._policy.before_commit is not None:
@@ -627,6 +629,8 @@ def _with_column(table: pa.Table, name: str, column: Any) -> pa.Table:
 
 def _stored(connection: sa.Connection, ids: Sequence[str], fields: Iterable[str]) -> Iterator[Sequence[Any]]:
     """The id and some fields of each of these subscriptions that exists."""
+    if not ids:
+        return
     key = _subscription.subscription_id
     query = sa.select(key, *(_subscription[name] for name in fields)).where(key.in_(sa.bindparam("ids")))
     for start in range(0, len(ids), 1000):
@@ -644,23 +648,11 @@ def unregister(
 ) -> list[str]:
     """Remove subscriptions in one transaction; returns the ids that were not there."""
     storable = list(dict.fromkeys(filter(is_storable, names)))
-    known, gone = tables.subscription.c, tables.unregistered
     with _change(database) as (connection, incoming, version):
         (orphans := Orphans(connection)).note(storable)
-        given = pa.table({"subscription_id": pa.array(storable, pa.string())})
-        bulk.append(connection.connection.driver_connection, incoming.name, given, incoming.schema)
-        found = sa.select(sa.literal(version, sa.BigInteger), known.number, known.subscription_id).where(
-            known.subscription_id.in_(sa.select(incoming.c.subscription_id))
-        )
-        connection.execute(sa.insert(gone).from_select(["version", "subscription", "subscription_id"], found))
-        removed = sa.select(gone.c.subscription).where(gone.c.version == version)
-        keep_delayed(connection, version, known.number.in_(removed))
-        for statement in removal_statements(f"SELECT subscription FROM unregistered WHERE version = {version}"):
-            connection.exec_driver_sql(statement)
-        connection.execute(sa.delete(tables.subscription).where(known.number.in_(removed)))
-        ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
-        absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))
-        missing, orphaned = set(connection.scalars(absent)), orphans.settle()
+        with incoming.holding(connection, pa.table({"subscription_id": pa.array(storable, pa.string())})):
+            missing = incoming.remove(connection, version)
+        orphaned = orphans.settle()
         if before_commit is not None:
             before_commit(connection)
     for warning in _summary(orphaned):
@@ -726,44 +718,33 @@ def _check_once_per(
 
 
 def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -> set[str]:
-    wanted, known = {name for name in names if name is not None}, tables.endpoint.c.endpoint_id
-    found = sa.select(known).where(known.in_(list(filter(is_storable, wanted))))
-    return wanted and wanted - set(connection.scalars(found))
+    if not (wanted := {name for name in names if name is not None}):
+        return wanted
+    known = tables.endpoint.c.endpoint_id
+    return wanted - set(connection.scalars(sa.select(known).where(known.in_(list(filter(is_storable, wanted))))))
 
 
 def lock_subscriptions(connection: sa.Connection) -> None:
     """Keep other writers from changing subscriptions until a write transaction ends, without a new version."""
-    connection.execute(sa.select(tables.store.c.version).with_for_update())
+    connection.execute(_LOCK_VERSION)
     with careful_mode():
         notifications.flush(connection)
 
 
 def next_version(connection: sa.Connection) -> int:
     """Begin a change of subscriptions. Other writers wait here, so that versions are committed in their order."""
-    current = tables.store.c.version
-    bump = sa.update(tables.store).values(version=current + 1).returning(current)
-    version: int = connection.execute(bump).scalar_one()
+    version: int = connection.execute(_NEXT_VERSION).scalar_one()
     with careful_mode():  # this transaction cannot be repeated, and the queue is usually empty
         notifications.flush(connection)  # to the endpoints that subscriptions had until now
     return version
 
 
 @contextmanager
-def _change(database: Database) -> Iterator[tuple[sa.Connection, sa.TableClause, int]]:
+def _change(database: Database) -> Iterator[tuple[sa.Connection, Incoming, int]]:
     """A transaction, its temporary table for incoming rows, and its version."""
-    columns = ", ".join(f"{name} {_subscription[name].type.compile(database.engine.dialect)}" for name in _COLUMNS)
-    # The database may have a table of this name that is not ours.
-    schema = "temp" if database.engine.dialect.name == "sqlite" else "pg_temp"
-    with database.writing() as connection:
-        connection.exec_driver_sql(f"CREATE TEMPORARY TABLE sardonyx_incoming ({columns})")
-        version = next_version(connection)
-        # Triggers record direct writes as changes. Those of PostgreSQL tell this transaction by its temporary table.
-        if schema == "temp":
-            connection.execute(sa.update(tables.store).values(is_registering=True))
-        yield connection, sa.table("sardonyx_incoming", *map(sa.column, _COLUMNS), schema=schema), version
-        if schema == "temp":
-            connection.execute(sa.update(tables.store).values(is_registering=None))
-        connection.exec_driver_sql(f"DROP TABLE {schema}.sardonyx_incoming")
+    incoming = incoming_for(database.engine.dialect.name)
+    with database.writing() as connection, incoming.opened(connection):
+        yield connection, incoming, next_version(connection)
 
 
 def _note_pauses(connection: sa.Connection, table: pa.Table, now: datetime) -> None:
@@ -780,7 +761,7 @@ def _note_pauses(connection: sa.Connection, table: pa.Table, now: datetime) -> N
 
 def _upsert(
     connection: sa.Connection,
-    incoming: sa.TableClause,
+    incoming: Incoming,
     table: pa.Table,
     version: int,
     options: Mapping[str, Any],
@@ -791,69 +772,31 @@ def _upsert(
     Returns the joins that lose their state, and whether the role may not ask for a replay that a join needs.
     """
     table = table.select([*FIELDS, *(name for name in OPTIONS.names if table[name].null_count < table.num_rows)])
-    bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
-    restarted = _reword_joins(connection, incoming, table, policy.judge)
-    replayed: list[str] = []
-    if may_rebuild(connection) or policy.rebuilds_joins:
-        replayed = first_replays.choose(connection, table, restarted, policy.judge, policy.replays_new_joins)
-    if may_rebuild(connection):
-        joins = set(table["subscription_id"].filter(pc.equal(table["language"], "xscl")).to_pylist())
-        join_rebuilds.forget(connection, incoming)
-        join_rebuilds.request(connection, [name for name in restarted if name in joins])
-        restarted = [name for name in restarted if name not in joins or not policy.rebuilds_joins]
-    insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
-    keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
-    # What was known of the former subscription of an id does not hold for the new one.
-    known = tables.subscription.c
-    forgotten = ("first_matched_at", "last_matched_at", "silence_told_at")
-    given = {"version": version, **options, "match_count": 0, **dict.fromkeys(forgotten)}
-    values: dict[str, Any] = {
-        name: sa.cast(sa.literal(value, known[name].type), known[name].type) for name, value in given.items()
-    }
-    values |= {name: sa.func.coalesce(incoming.c[name], values[name]) for name in options}
-    values["changed_at"] = sa.func.current_timestamp()
-    if connection.dialect.name == "sqlite":
-        # SQLite tells whole seconds, but a rebuild of a join's state must know which documents came after the join.
-        exact = sa.literal(datetime.now(UTC), tables.MOMENT)
-        values["changed_at"] = sa.case((incoming.c.language == "xscl", exact), else_=values["changed_at"])
-    rows = sa.select(*(incoming.c[name] for name in FIELDS), *values.values()).where(sa.true())
-    columns = (*FIELDS, *values)
-    statement = insert(tables.subscription).from_select(columns, rows)
-    replacing: dict[str, Any] = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
-    # A join that is registered again keeps its state, and so its time and what is known of its matches.
-    continues = sa.and_(
-        known.language == "xscl",
-        *(known[name].is_not_distinct_from(statement.excluded[name]) for name in FIELDS),
-        known.suspended_at.is_(None),
-    )
-    replacing["is_isolated"] = None
-    replacing |= {name: sa.case((IS_PAUSED, known[name])) for name in ("suspended_at", "suspended_reason")}
-    for name in ("changed_at", "match_count", *forgotten):
-        replacing[name] = sa.case((continues, known[name]), else_=statement.excluded[name])
-    connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
+    with incoming.holding(connection, table):
+        restarted = _reword_joins(connection, incoming, table, policy.judge)
+        replayed: list[str] = []
+        if may_rebuild(connection) or policy.rebuilds_joins:
+            replayed = first_replays.choose(connection, table, restarted, policy.judge, policy.replays_new_joins)
+        if may_rebuild(connection):
+            joins = set(table["subscription_id"].filter(pc.equal(table["language"], "xscl")).to_pylist())
+            join_rebuilds.forget(connection, incoming.table)
+            join_rebuilds.request(connection, [name for name in restarted if name in joins])
+            restarted = [name for name in restarted if name not in joins or not policy.rebuilds_joins]
+        incoming.write(connection, version, options)
     if pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
         _isolate(connection, version)
     if may_rebuild(connection):
         join_rebuilds.start_from_stored(connection, replayed, is_service=policy.rebuilds_joins)
-    connection.execute(sa.delete(incoming))
     needs_replay = replayed or (restarted and policy.replays_new_joins)
     return restarted, bool(needs_replay) and not may_rebuild(connection)
 
 
 def _reword_joins(
-    connection: sa.Connection, incoming: sa.TableClause, table: pa.Table, judge: Callable[[], _core.Index]
+    connection: sa.Connection, incoming: Incoming, table: pa.Table, judge: Callable[[], _core.Index]
 ) -> list[str]:
     """Give edited joins their new text if it means the same, so that they count as unchanged. Returns the others."""
     known = tables.subscription.c
-    is_edited = sa.or_(*(known[name].is_distinct_from(incoming.c[name]) for name in FIELDS))
-    edited = sa.select(*(known[name] for name in FIELDS)).where(
-        known.subscription_id == incoming.c.subscription_id,
-        known.subscription_id.in_(sa.select(incoming.c.subscription_id)),  # or SQLite may scan all subscriptions
-        known.language == "xscl",
-        is_edited,
-        known.suspended_at.is_(None),
-    )
-    if not (rows := [row._asdict() for row in connection.execute(edited)]):
+    if not (rows := incoming.edited_joins(connection)):
         return []
 
     def meanings_of(joins: pa.Table) -> dict[str, bytes]:
@@ -887,16 +830,6 @@ def write_pause(connection: sa.Connection, version: int, subscription_id: str, n
             raise error
         if may_rebuild(connection):
             join_rebuilds.pause(connection, is_it, now)
-    keep_delayed(connection, version, is_it)
+    connection.execute(keeping_delayed(is_it), {"new_version": version})
     paused = sa.update(tables.subscription).where(is_it)
     connection.execute(paused.values(version=version, suspended_at=now, suspended_reason=PAUSED))
-
-
-def keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:
-    """Keep subscriptions that are about to change for the documents that wait for them."""
-    known = tables.subscription.c
-    columns = [*FIELDS, "delay_seconds", "version", "endpoint", "area", "size_bytes", *_ONCE_PER]
-    rows = sa.select(*(known[name] for name in columns), sa.literal(version, sa.BigInteger)).where(
-        known.delay_seconds.is_not(None), IS_IN_FORCE, changing
-    )
-    connection.execute(sa.insert(tables.former_subscription).from_select([*columns, "until_version"], rows))

@@ -31,6 +31,7 @@ from sardonyx.system.locations import redacted
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
 _ROUNDS = 5
+_VERSION = sa.select(tables.store.c.version)
 _EXTRAS = (tables.held_notification, tables.shared_result, tables.derived_document)
 _TO_REBUILD = (
     (tables.join_rebuild, ("SELECT", "INSERT", "DELETE")),
@@ -228,7 +229,7 @@ def check_writable(database: Database, *, may_retry: bool = True) -> None:
 
 def version_of(connection: sa.Connection) -> int:
     """The number of the last change of the subscriptions, as a connection sees it."""
-    return int(connection.scalar(sa.select(tables.store.c.version)) or 0)
+    return int(connection.scalar(_VERSION) or 0)
 
 
 def may_read_extras(connection: sa.Connection | sa.Engine) -> bool:

@@ -19,9 +19,11 @@ from sardonyx.store.status import IS_PAUSED
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.tabular import FIELDS
 
-__all__ = ["Join", "is_of_owner", "refusals", "stored_joins", "stored_owner", "streams_of_join"]
+__all__ = ["Join", "is_of_owner", "joins_among", "refusals", "stored_joins", "stored_owner", "streams_of_join"]
 
 _subscription = tables.subscription.c
+_JOINS = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl")
+_JOINS_AMONG = _JOINS.where(_subscription.subscription_id.in_(sa.bindparam("ids")))
 
 
 class Join(NamedTuple):
@@ -95,8 +97,12 @@ def streams_of_join(owner_of: Callable[[str], str], join: Join) -> _Streams:
 
 def stored_joins(connection: sa.Connection, *conditions: sa.ColumnElement[bool]) -> list[dict[str, Any]]:
     """The `FIELDS` of some joins."""
-    asked = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl", *conditions)
-    return [row._asdict() for row in connection.execute(asked)]
+    return [row._asdict() for row in connection.execute(_JOINS.where(*conditions))]
+
+
+def joins_among(connection: sa.Connection, ids: Sequence[str]) -> list[dict[str, Any]]:
+    """As `stored_joins`, for those of some subscriptions that are joins."""
+    return [row._asdict() for row in connection.execute(_JOINS_AMONG, {"ids": ids})]
 
 
 def refusals(connection: sa.Connection, rows: Sequence[Mapping[str, Any]]) -> Iterator[tuple[int, InvalidFieldError]]:

@@ -43,6 +43,8 @@ _IS_DUE = sa.and_(_IS_OWN, _rebuild.document.is_not(None), _subscription.suspend
 _IS_KEPT = IS_PAUSED & _rebuild.paused_document.is_not(None)
 """Whether a join is paused, and will get its state back."""
 _DUE_IDS = sa.select(_subscription.subscription_id).where(_IS_DUE)
+_HAS_ANY = sa.select(sa.exists().select_from(tables.join_rebuild))
+_HAS_PAUSED = sa.select(sa.exists().where(_IS_OWN, _IS_KEPT))
 _LOGS = {"document": tables.document, "advance": tables.join_advance, "notification": tables.notification}
 
 
@@ -144,13 +146,14 @@ def repeat(connection: sa.Connection, names: Collection[str]) -> None:
 
 def forget(connection: sa.Connection, incoming: sa.TableClause) -> None:
     """Forget the past of the joins that incoming rows start afresh, or replace by another kind of subscription."""
+    if not connection.scalar(_HAS_ANY):
+        return
     restarted = sa.select(_subscription.number).where(
         _subscription.subscription_id == incoming.c.subscription_id,
         _IS_OWN,
         (_subscription.suspended_at.is_not(None) & ~_IS_KEPT) | (incoming.c.language != "xscl"),
     )
-    if connection.scalar(sa.select(sa.exists().select_from(tables.join_rebuild))):
-        connection.execute(sa.delete(tables.join_rebuild).where(_rebuild.subscription.in_(restarted.correlate(None))))
+    connection.execute(sa.delete(tables.join_rebuild).where(_rebuild.subscription.in_(restarted.correlate(None))))
 
 
 def is_kept(connection: sa.Connection, subscription_id: str) -> bool:
@@ -161,7 +164,7 @@ def is_kept(connection: sa.Connection, subscription_id: str) -> bool:
 
 def has_paused(connection: sa.Connection) -> bool:
     """Whether any paused join will get its state back."""
-    return bool(connection.scalar(sa.select(sa.exists().where(_IS_OWN, _IS_KEPT))))
+    return bool(connection.scalar(_HAS_PAUSED))
 
 
 def finished(connection: sa.Connection, names: Sequence[str]) -> list[Any]:

@@ -5,13 +5,14 @@ Each has a dead letter of the kind `NO_PUBLISHER`, which tells its owner and mak
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
+from typing import Any
 
 import sqlalchemy as sa
 
 from sardonyx.store import tables
-from sardonyx.store.joins.chained_pauses import Join, is_of_owner, stored_joins, stored_owner, streams_of_join
+from sardonyx.store.joins.chained_pauses import Join, is_of_owner, joins_among, stored_joins, stored_owner, streams_of_join
 from sardonyx.store.scope import prefix_in
 
 __all__ = ["NO_PUBLISHER", "Orphans"]
@@ -30,6 +31,11 @@ _RESTORED = "a join publishes to the stream {!r} again; absences and totals whos
 
 _Stream = tuple[str, str]
 """The prefix of its owner, and its name."""
+
+
+def _as_running(rows: Iterable[Mapping[str, Any]]) -> list[Join]:
+    """Also the paused ones, which would lack the stream when they are resumed."""
+    return [Join.of(row, is_paused=False) for row in rows]
 
 
 class Orphans:
@@ -52,7 +58,7 @@ class Orphans:
             ids = list(self._all.intersection(ids))
         self._owners.update(self._owner_of(prefix_in(name)) for name in new_joins)
         for start in range(0, len(ids), _FEW_IDS):
-            former = self._joins(_subscription.subscription_id.in_(ids[start : start + _FEW_IDS]))
+            former = _as_running(joins_among(self._connection, ids[start : start + _FEW_IDS]))
             self._owners.update(self._owner_of(prefix_in(each.subscription_id)) for each in former)
             self._formerly_published |= self._published(former)
 
@@ -65,7 +71,8 @@ class Orphans:
         for name, stream, number in self._connection.execute(asked).all():
             if (owner := self._owner_of(prefix_in(name))) in self._owners:
                 known.setdefault((owner, stream.removeprefix(owner)), {})[name] = number
-        joins = {owner: self._joins(is_of_owner(owner)) for owner in {owner for owner, _ in known}}
+        owners = {owner for owner, _ in known}
+        joins = {owner: _as_running(stored_joins(self._connection, is_of_owner(owner))) for owner in owners}
         published = {stream for own in joins.values() for stream in self._published(own)}
         messages = list[str]()
         for (owner, stream), letters in sorted(known.items()):
@@ -83,10 +90,6 @@ class Orphans:
                     messages.append(_LOST.format(stream, shown := name.removeprefix(owner), shown))
                     self._write(NO_PUBLISHER, name, owner + stream, messages[-1])
         return messages
-
-    def _joins(self, condition: sa.ColumnElement[bool]) -> list[Join]:
-        """Also the paused ones, which would lack the stream when they are resumed."""
-        return [Join.of(row, is_paused=False) for row in stored_joins(self._connection, condition)]
 
     def _published(self, joins: Collection[Join]) -> set[_Stream]:
         found = (self._streams_of(each).published for each in joins if "publish" in each.query.lower())
