@@ -66,7 +66,7 @@ class _EventTime(_Moment):
 
     def result_processor(self, _dialect: Dialect, _coltype: Any) -> Callable[[Any], datetime | None]:
         """Read a time with its zone, or else None."""
-        return lambda value: None if is_substitute(moment := _read_moment(value)) else moment
+        return lambda value: None if value is None or is_substitute(moment := _read_moment(value)) else moment
 
 
 class _Message(TypeDecorator[str]):

@@ -45,7 +45,7 @@ class Tenant:
     """The shared streams that it may read and subscribe to."""
     publish_streams: tuple[str, ...] = ()
     """The shared streams that it may publish to."""
-    quotas: Mapping[str, Any] = field(default_factory=dict)
+    quotas: Mapping[str, Any] = field(default_factory=dict, hash=False)
     """The quotas that differ from the defaults of the service."""
     changed_at: datetime | None = None
     """When it was created or last changed."""

@@ -413,9 +413,9 @@ class Account(Queries):
             else:
                 warnings += joins.order_warnings(self.scope.prefix, [name])
         else:
-            warnings += backtesting.warnings(self, self.settings.limits, subscription, wishes.area, self.references)
-            if wishes.once_per is not None:
-                warnings += backtesting.key_warnings(self, self.settings.limits, subscription, self._has_key(name))
+            has_key = None if wishes.once_per is None else self._has_key(name)
+            limits = self.settings.limits
+            warnings += backtesting.warnings(self, limits, subscription, wishes.area, self.references, has_key)
         if (
             delay is not None
             or subscription.language == "xscl"

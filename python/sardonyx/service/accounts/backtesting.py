@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime
-from functools import cache
+from functools import partial
 from itertools import islice
-from typing import Any, cast
+from typing import Any
 
 import pyarrow as pa
 
@@ -28,6 +28,7 @@ from sardonyx.service.settings import RequestLimits
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
+from sardonyx.store.reading.stored_batch import StoredBatch
 from sardonyx.store.records import Backtest
 from sardonyx.store.reference_data.alone import Alone
 from sardonyx.subscriptions.unreadable import UnreadableTally
@@ -35,6 +36,7 @@ from sardonyx.wording import counted
 
 __all__ = [
     "SHOWN",
+    "Batches",
     "Select",
     "alone",
     "backtest",
@@ -59,10 +61,6 @@ SHOWN = 100
 """Matching documents in the result."""
 _TRIED_FOR_WARNING = 1000
 _TRIED_FOR_COST = 20
-
-
-def _all(_document: Document, subscription_ids: Sequence[str]) -> Sequence[str]:
-    return subscription_ids
 
 
 def holding(size: int) -> AbstractContextManager[object]:
@@ -90,7 +88,7 @@ def backtest(
     limits: RequestLimits,
     draft: Subscription,
     documents: int,
-    select: Select = _all,
+    select: Select | None = None,
     is_enough: Callable[[], bool] = lambda: False,
     *,
     with_samples: bool = True,
@@ -105,18 +103,49 @@ def backtest(
     trial = _Trial(queries, tested, time.thread_time() + scale * limits.backtest_seconds, select, is_enough)
     read = history.newest_documents if with_samples else history.newest_published
     newest = islice(read(queries.store, draft.stream, queries.scope), max(documents, 0))
-    for rows, size in trial.batches(newest, scale * limits.backtest_bytes):
-        with holding(size):
+    batches = Batches(newest, scale * limits.backtest_bytes)
+    for rows in batches:
+        with holding(rows[-1].size):
             if not trial.add(rows):
+                return trial.result()
+    return trial.result("limits.backtest_bytes" if batches.is_cut_short else None)
+
+
+class Batches:
+    """Rows from `history`, up to a total size. Batches grow, since the first may be enough; a large row ends one."""
+
+    def __init__(self, rows: Iterable[Any], most_bytes: float) -> None:
+        self._rows = rows
+        self._most_bytes = most_bytes
+        self.is_cut_short = False
+        """Whether rows were left out for their size. The first never is."""
+
+    def __iter__(self) -> Iterator[list[Any]]:
+        batch: list[Any] = []
+        total = 0
+        before = 0
+        length = 1
+        for row in self._rows:
+            size = row.size
+            if total and total + size > self._most_bytes:
+                self.is_cut_short = True
                 break
-    return trial.result()
+            batch.append(row)
+            total += size
+            if len(batch) == length or total - before > _LARGE_BYTES:
+                yield batch
+                batch = []
+                before = total
+                length = min(_BATCH_GROWTH * length, _BATCH_DOCUMENTS)
+        if batch:
+            yield batch
 
 
 class _Trial:
     """What a draft has made of the documents so far. The first document is tried whatever the limits are."""
 
     def __init__(
-        self, queries: Queries, draft: Alone, deadline: float, select: Select, is_enough: Callable[[], bool]
+        self, queries: Queries, draft: Alone, deadline: float, select: Select | None, is_enough: Callable[[], bool]
     ) -> None:
         """The `deadline` is a `time.thread_time`."""
         self._queries, self._draft, self._deadline = queries, draft, deadline
@@ -130,56 +159,25 @@ class _Trial:
         self._reason: str | None = None
         self._cut_short: str | None = None
 
-    def batches(self, rows: Iterable[Any], most_bytes: float) -> Iterator[tuple[list[Any], int]]:
-        """Rows with the size of the last. Batches grow, since the first may be enough; a large document ends one."""
-        batch: list[Any] = []
-        total = before = size = 0
-        length = 1
-        for row in rows:
-            if total and total + row.size > most_bytes:
-                if batch:
-                    yield batch, size
-                self._cut_short = "limits.backtest_bytes"
-                return
-            batch.append(row)
-            total += (size := row.size)
-            if len(batch) == length or total - before > _LARGE_BYTES:
-                yield batch, size
-                batch = []
-                before = total
-                length = min(_BATCH_GROWTH * length, _BATCH_DOCUMENTS)
-        if batch:
-            yield batch, size
-
     def add(self, rows: Sequence[Any]) -> bool:
         """Try stored documents. Returns whether to go on."""
         if self._is_late():
             return False
-        store, shown = self._queries.store, cache(self._queries.scope.shown)
-        documents = [
-            Document(
-                str(row.number),
-                row.payload or history.payload_of(store, row.number),
-                shown(row.stream) or None,
-                arrival=row.received_at,
-            )
-            for row in rows
-        ]
-        if (found := self._draft.match_within_one_budget(documents, self._unreadable)) is None:
+        batch = StoredBatch(rows, partial(history.payload_of, self._queries.store), self._queries.scope.shown)
+        if (found := self._draft.match_stored(batch, self._unreadable)) is None:
             return all(self.add([row]) for row in rows)
-        failures, ids = {letter.document_id: letter.message for letter in reversed(found.letters)}, found.ids
-        for document in documents:
-            name, arrival = document.document_id, cast("datetime", document.arrival)
+        failures, select = {letter.document_id: letter.message for letter in reversed(found.letters)}, self._select
+        for at, (name, arrival) in enumerate(zip(batch.names, batch.arrivals, strict=True)):
+            if select is not None and at and self._is_late():
+                return False
             self._tried.append(arrival)
             if name in failures:
                 self._undecided += 1
                 self._reason = self._reason or failures[name]
-            elif self._select(document, ids[name]):
+            elif found.ids[name] if select is None else select(batch.document(at), found.ids[name]):
                 self._matched[int(name)] = arrival
                 if self._is_enough():
                     return False
-            if self._select is not _all and document is not documents[-1] and self._is_late():
-                return False
         return True
 
     def _is_late(self) -> bool:
@@ -187,15 +185,15 @@ class _Trial:
             self._cut_short = "limits.backtest_seconds"
         return self._cut_short is not None
 
-    def result(self) -> Backtest:
-        """The counts, with the first matching documents."""
+    def result(self, limit: str | None = None) -> Backtest:
+        """The counts, with the first matching documents. `limit` names one that has held back further documents."""
         totals, fitting = (Counter(map(datetime.date, each)) for each in (self._tried, self._matched.values()))
         per_day = {day: (total, fitting[day]) for day, total in totals.items()}
         numbers = list(islice(self._matched, SHOWN))
         shown = tuple(self._queries.documents(numbers=numbers, limit=SHOWN)) if numbers else ()
         since = self._tried[-1] if self._tried else None
         faults = (self._undecided, self._reason, self._unreadable.found, self._unreadable.cut_short)
-        return Backtest(len(self._tried), len(self._matched), shown, per_day, since, self._cut_short, *faults)
+        return Backtest(len(self._tried), len(self._matched), shown, per_day, since, self._cut_short or limit, *faults)
 
 
 def over_budget(queries: Queries, draft: Subscription) -> int:
@@ -291,13 +289,23 @@ def misplaced(
 
 
 def warnings(
-    queries: Queries, limits: RequestLimits, subscription: Subscription, area: str | None, references: References
+    queries: Queries,
+    limits: RequestLimits,
+    subscription: Subscription,
+    area: str | None,
+    references: References,
+    has_key: Callable[[Document], bool] | None = None,
 ) -> list[str]:
-    """Warnings if a subscription matches no stored document or every one, or cannot read values. Not for joins."""
+    """Warnings if a subscription matches no stored document or every one, or cannot read values. Not for joins.
+
+    `has_key` tells whether its `once_per` finds a key in a document.
+    """
     places = None if area is None else _Places(area, references)
-    note, is_enough = (_all, lambda: True) if places is None else (places.note, places.is_enough)
+    note, is_enough = (None, lambda: True) if places is None else (places.note, places.is_enough)
     found = backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, is_enough)
     others = [*map(str, found.unreadable), *filter(None, [misunderstanding(subscription, found.matched > 0)])]
+    if found.matched and has_key is not None:
+        others += _key_warnings(queries, limits, subscription, has_key)
     if found.matched or not found.tried:
         hint = None if places is None else places.hint()
         return [*([] if hint is None else [hint]), *others]
@@ -305,7 +313,7 @@ def warnings(
     return ["; ".join([f"it matches none of the last {found.tried:,} documents{where}", *found.caveats]), *others]
 
 
-def key_warnings(
+def _key_warnings(
     queries: Queries, limits: RequestLimits, subscription: Subscription, has_key: Callable[[Document], bool]
 ) -> list[str]:
     """A warning if `once_per` finds a key in none of the stored documents that a subscription matches."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import heapq
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, date, datetime
 from functools import partial
-from itertools import islice
+from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Any
 
@@ -21,13 +21,14 @@ from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, Subscription, to_microseconds
 from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.references import Streams
-from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
+from sardonyx.service.accounts.backtesting import SHOWN, Batches, Select, alone, holding
 from sardonyx.service.settings import RequestLimits
 from sardonyx.service.summaries.rule_comments import comment_in
 from sardonyx.service.summaries.wording import short
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
+from sardonyx.store.reading.stored_batch import StoredBatch
 from sardonyx.store.records import Backtest, BlockTrial
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.subscriptions import tabular
@@ -117,14 +118,12 @@ def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> lis
     outline = outline_of(alone(queries, join).index, join.subscription_id)
     assert outline is not None
     blocks = _Blocks(join, outline, queries.broker_settings or BrokerSettings())
-    deadline, size = time.thread_time() + limits.backtest_seconds, 0
-    for row in islice(_newest(queries, outline.streams), _TRIED_FOR_WARNING):
-        is_over = size > limits.backtest_bytes or time.thread_time() > deadline
-        if is_over or all(each.matched for each in blocks.trials):
+    deadline = time.thread_time() + limits.backtest_seconds
+    for rows in Batches(islice(_newest(queries, outline.streams), _TRIED_FOR_WARNING), limits.backtest_bytes):
+        with holding(rows[-1].size):
+            blocks.add_stored(rows, partial(history.payload_of, queries.store), deadline)
+        if time.thread_time() > deadline or all(each.matched for each in blocks.trials):
             break
-        size += row.size
-        with holding(row.size):
-            blocks.add(_document(queries, row, row.document_id))
     return [str(each) for each in blocks.trials if each.tried and not each.matched]
 
 
@@ -171,12 +170,25 @@ class _Blocks:
             matched = {name for name, _ in self._broker.results(document)}
         except DocumentError, EvaluationError:
             return
-        self.trials = [
-            replace(each, tried=each.tried + 1, matched=each.matched + (str(each.block) in matched))
-            if each.stream in (None, document.stream)
-            else each
-            for each in self.trials
-        ]
+        self._count([(document.stream, matched)])
+
+    def add_stored(self, rows: Sequence[Any], payload_of: Callable[[int], bytes | None], deadline: float) -> None:
+        """As `add`, for rows from `history`. Costly ones are tried only until the `deadline`, a `time.thread_time`."""
+        batch = StoredBatch(rows, payload_of)
+        if (found := batch.match(self._broker)) is None:
+            for row in takewhile(lambda _: time.thread_time() <= deadline, rows):
+                self.add_stored([row], payload_of, deadline)
+            return
+        failed = {letter.document_id for letter in found.letters}
+        documents = zip(batch.names, batch.streams, strict=True)
+        self._count([(stream, found.ids[name]) for name, stream in documents if name not in failed])
+
+    def _count(self, documents: Sequence[tuple[str | None, Collection[str]]]) -> None:
+        """Each document is given as its stream and the blocks that it matches."""
+        for at, trial in enumerate(self.trials):
+            name = str(trial.block)
+            fitting = [name in matched for stream, matched in documents if trial.stream in (None, stream)]
+            self.trials[at] = replace(trial, tried=trial.tried + len(fitting), matched=trial.matched + sum(fitting))
 
 
 class _Tally:

@@ -6,6 +6,7 @@ import heapq
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from itertools import chain, takewhile
 from operator import attrgetter
 from typing import Any
@@ -21,6 +22,8 @@ from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
 _PAGE_ROWS = 50
 _LATER_PAGE_ROWS = 200
 _INLINE_BYTES = 64 * 1024
+_KEPT_QUERIES = 64
+"""For so many scopes and streams, the queries of a trial are not built again."""
 _FIRST_US = -62_000_000_000_000_000
 """A time in the year 5, which every time zone can show."""
 _document, _notification, _sample = tables.document.c, tables.notification.c, tables.sample.c
@@ -41,36 +44,49 @@ def newest_documents(
 
     With `only_own_samples`, the operator does not get the samples of tenants.
     """
-    is_wanted = _sample.owner == scope.prefix if only_own_samples else sa.true()
-    both = (newest_published(store, stream, scope), _newest_samples(store, stream, scope, is_wanted))
+    both = (newest_published(store, stream, scope), _newest_samples(store, stream, scope, only_own_samples))
     yield from heapq.merge(*both, key=attrgetter("number"), reverse=True)
 
 
-def _newest_samples(store: Store, stream: str | None, scope: Scope, is_wanted: sa.ColumnElement[bool]) -> Iterator[Any]:
+@lru_cache(_KEPT_QUERIES)
+def _sample_page(scope: Scope, stream: str | None, only_own: bool) -> sa.Select[*tuple[Any, ...]]:
     payload = sa.case((sa.func.length(_sample.payload) <= _INLINE_BYTES, _sample.payload)).label("payload")
-    is_sample = sa.true().label("is_sample")
-    before = None
+    page = samples.newest(scope, stream, None, _PAGE_ROWS).add_columns(payload, sa.true().label("is_sample"))
+    return page.where(_sample.owner == scope.prefix) if only_own else page
+
+
+def _newest_samples(store: Store, stream: str | None, scope: Scope, only_own: bool) -> Iterator[Any]:
+    page = first = _sample_page(scope, stream, only_own)
     while True:
         with store.reading() as connection:
-            page = samples.newest(scope, stream, before, _PAGE_ROWS).add_columns(payload, is_sample)
-            rows = connection.execute(page.where(is_wanted)).all()
+            rows = connection.execute(page).all()
         yield from rows
         if len(rows) < _PAGE_ROWS:
             return
-        before = rows[-1].number
+        page = first.where(_sample.number < rows[-1].number)
+
+
+@lru_cache(_KEPT_QUERIES)
+def _published_pages(scope: Scope, stream: str | None) -> tuple[sa.Executable, sa.Executable]:
+    """The queries for the first page, and for the page `before` a number."""
+    is_earlier = _document.number < sa.bindparam("before")
+    first = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS)
+    return first, scope.newest_documents(_PUBLISHED, stream, _LATER_PAGE_ROWS, is_earlier)
 
 
 def newest_published(store: Store, stream: str | None, scope: Scope, *conditions: Any) -> Iterator[Any]:
     """As `newest_documents`, without samples."""
+    first, later = _published_pages(scope, stream)
+    if conditions:
+        first = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, *conditions)
     with store.reading() as connection:
-        rows = connection.execute(scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, *conditions)).all()
+        rows = connection.execute(first).all()
     yield from rows
     if len(rows) < _PAGE_ROWS:
         return
-    page = scope.newest_documents(_PUBLISHED, stream, _LATER_PAGE_ROWS, _document.number < sa.bindparam("before"))
     while True:
         with store.reading() as connection:
-            rows = connection.execute(page, {"before": rows[-1].number}).all()
+            rows = connection.execute(later, {"before": rows[-1].number}).all()
         yield from rows
         if len(rows) < _LATER_PAGE_ROWS:
             return

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
 
 from sardonyx import _core
 from sardonyx.broker import QuietBroker
@@ -13,6 +12,7 @@ from sardonyx.explanation import Explanation
 from sardonyx.model import DeadLetter, Document, Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.matching import Matches
+from sardonyx.store.reading.stored_batch import StoredBatch
 from sardonyx.store.reference_data.enrichment import Enrichment
 from sardonyx.store.reference_data.explaining import as_written
 from sardonyx.store.reference_data.lookups import Lookups, failure
@@ -70,29 +70,13 @@ class Alone:
             found.results[document.document_id] = {who: result for who, result in pairs if result is not None}
         return found
 
-    def match_within_one_budget(self, documents: Sequence[Document], unreadable: UnreadableTally) -> Matches | None:
-        """As `match`, without results. The same parse looks for `unreadable` values.
-
-        The documents share the budget of one, so that no call takes long. If that is too little for any of several,
-        it returns None and counts nothing. With look-ups, each has its own budget.
-        """
-        if self._matcher is not None:
-            unreadable.add(documents)
-            return self._matcher(documents)
-        names, held = [each.document_id for each in documents], list[tuple[int, Any]]()
-        search = unreadable.search(names.__getitem__)
-        holding = search and search._replace(add=lambda start, findings: held.append((start, findings)))
-        view = self._broker.index.view()
-        report = self._broker._batches.match(documents, None, None, 1, view, len(documents), search=holding)
-        letters = report.dead_letters(names)
-        is_cut_short = any(is_cut for _, findings in held for *_, is_cut in findings)
-        is_undecided = any(each.subscription_id is not None and each.kind != "dynamic_error" for each in letters)
-        if len(documents) > 1 and (is_cut_short or is_undecided):
-            return None
-        for start, findings in held:
-            assert search is not None
-            search.add(start, findings)
-        return Matches(dict(zip(names, report.ids(), strict=True)), letters=letters)
+    def match_stored(self, batch: StoredBatch, unreadable: UnreadableTally) -> Matches | None:
+        """As `StoredBatch.match`. With look-ups, each document has its own budget."""
+        if self._matcher is None:
+            return batch.match(self._broker, unreadable)
+        documents = list(map(batch.document, range(len(batch.names))))
+        unreadable.add(documents)
+        return self._matcher(documents)
 
     def explain(self, document: Document, *others: Document) -> Explanation:
         """As `Broker.explain`, with the current values of its look-ups. Where one fails, `error` says so."""

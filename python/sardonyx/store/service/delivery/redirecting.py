@@ -21,6 +21,8 @@ _COLUMNS = _notification.keys()
 
 def backlogged(connection: sa.Connection, moves: Mapping[str, str]) -> dict[str, str]:
     """The moves of the subscriptions whose notifications wait for the former endpoint, or were refused by it."""
+    if not moves:
+        return {}
     endpoint = tables.endpoint.c
     is_waiting = (endpoint.endpoint_id == _notification.endpoint) & (_notification.number > endpoint.cursor)
     waiting = _found(connection, tables.notification, moves, is_waiting)
