@@ -142,7 +142,8 @@ class SavedIndex:
 
     def _without_unchanged_joins(self, table: pa.Table) -> pa.Table:
         """A join of which at most the endpoint or another option is new needs no new snapshot of the state."""
-        rows = pc.indices_nonzero(pc.equal(table["language"], "xscl"))
+        if not len(rows := pc.indices_nonzero(pc.equal(table["language"], "xscl"))):
+            return table
         unchanged = set()
         for at, row in zip(rows.to_pylist(), table.select(FIELDS).take(rows).to_pylist(), strict=True):
             if (known := self.broker.index.get(row.pop("subscription_id"))) is not None:

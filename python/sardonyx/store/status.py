@@ -90,6 +90,8 @@ def set_links(connection: sa.Connection, subscription_ids: Sequence[str], *, has
 
 def write(connection: sa.Connection, table: pa.Table, version: int, now: datetime) -> None:
     """Apply the `STATUS` of rows that this transaction has just registered, as the change `version`."""
+    if all(table[name].null_count == table.num_rows for name in STATUS.names):
+        return
     update = sa.update(tables.subscription).where(_subscription.subscription_id == sa.bindparam("name"))
     ids = table["subscription_id"]
     is_named = pc.is_valid(table["display_name"])

@@ -72,6 +72,8 @@ _SEEN = pa.field("seen_version", pa.int64())
 """The version of the stored subscription with whose fields an imported row was validated."""
 _STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, *STATUS, OMITTED, _SEEN, ("batch", pa.int64()), ("row", pa.int64())])
 """A valid row that waits to be written, as it was given, with its place in the input."""
+_STAGED_IN_MEMORY = 64 * 1024
+"""More bytes of such rows wait in a file."""
 _AREA_WARNINGS = {
     "xquery": "the result of the transformation {!r} is made of the whole document, also of parts about other areas",
     "xscl": "the join {!r} is notified if any part of the last document touches its area, also a part that its "
@@ -219,7 +221,7 @@ class Registration:
         """Validate all, then write them. Raises `InvalidFieldError` if the endpoint of the whole call is missing."""
         started, total, compared = time.perf_counter(), 0, 0
         # The source may be slow, and nobody else can write while this does.
-        with tempfile.TemporaryFile() as file:
+        with tempfile.SpooledTemporaryFile(_STAGED_IN_MEMORY) as file:
             with pa.ipc.new_stream(file, _STAGED) as staged:
                 for given in batches_of(subscriptions, defaults, ROWS):
                     staged.write_table(self._validate(given), part_rows)
@@ -359,6 +361,8 @@ class Registration:
         is_delayed = pc.or_(pc.is_valid(table["delay_seconds"]), self._options["delay_seconds"] is not None)
         yield from _invalid(pc.and_(is_delayed, pc.equal(table["language"], "xscl")), "a join cannot have a delay")
         for name, most in _MAX_SECONDS.items():
+            if table[name].null_count == table.num_rows:
+                continue
             is_in_range = pc.and_(pc.greater(table[name], 0), pc.less_equal(table[name], most))
             yield from _invalid(pc.invert(is_in_range), f"{name} must be positive and at most {most:,.0f}")
         for row, area in enumerate(table["area"].to_pylist() if table["area"].null_count < table.num_rows else ()):
@@ -440,6 +444,8 @@ class Registration:
     def _idle_areas(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         """The areas that would select nothing. A stored one may stay, so that its subscription can be resumed."""
         table = self._effective(table)
+        if table["area"].null_count == table.num_rows:
+            return
         numbers = pc.indices_nonzero(pc.is_valid(table["area"]).combine_chunks())
         rows = table.select([*FIELDS, "area"]).take(numbers)
         refusal = cache(self._policy.area_refusal)
@@ -458,6 +464,8 @@ class Registration:
     def _wrong_once_per(self, _connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         """It is checked with the options that an import keeps, which must fit the row's new language and prefixes."""
         table = self._effective(table)
+        if all(table[name].null_count == table.num_rows for name in _ONCE_PER):
+            return
         is_given = pc.or_(*(pc.is_valid(table[name]) for name in _ONCE_PER))
         numbers = pc.indices_nonzero(is_given.combine_chunks())
         rows = table.select([*_ONCE_PER, "language", "namespaces", "ignore_namespaces"]).take(numbers).to_pylist()
@@ -749,10 +757,10 @@ def _change(database: Database) -> Iterator[tuple[sa.Connection, Incoming, int]]
 
 def _note_pauses(connection: sa.Connection, table: pa.Table, now: datetime) -> None:
     """Prepare the rebuilds of the joins that some staged rows will pause or resume."""
-    joins = table.filter(pc.and_(pc.equal(table["language"], "xscl"), pc.is_valid(table["paused"])))
-    if not (joins.num_rows and may_rebuild(connection)):
+    if table["paused"].null_count == table.num_rows or not may_rebuild(connection):
         return
-    for part in joins.select(["subscription_id", "paused"]).to_batches(1000):
+    joins = table.filter(pc.and_(pc.equal(table["language"], "xscl"), pc.is_valid(table["paused"])))
+    for part in joins.select(["subscription_id", "paused"]).to_batches(1000) if joins.num_rows else ():
         ids = part["subscription_id"]
         join_rebuilds.pause(connection, _subscription.subscription_id.in_(ids.filter(part["paused"]).to_pylist()), now)
         resumed = ids.filter(pc.invert(part["paused"])).to_pylist()

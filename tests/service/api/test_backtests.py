@@ -78,7 +78,7 @@ def test_a_registration_tries_the_stored_documents_in_batches(client: TestClient
         none, unreadable = client.put("/v1/subscriptions/q", json={"query": "/a[n > 5]"}).json()["warnings"]
     assert "none of the last 300 documents" in none
     assert "300 unreadable values of n in 300 documents" in unreadable
-    assert (batches.call_count, second_parse.call_count) == (5, 0)
+    assert (batches.call_count, second_parse.call_count) == (4, 0)
 
 
 def test_each_document_of_a_batch_may_have_the_whole_budget(tmp_path: Path) -> None:

@@ -56,7 +56,7 @@ _LARGE_DOCUMENT = threading.Lock()
 _LARGE_BYTES = 1024 * 1024
 _BATCH_DOCUMENTS = 256
 """So many documents share a call of the core, and the queries of look-ups."""
-_BATCH_GROWTH = 4
+_BATCH_GROWTH = 16
 SHOWN = 100
 """Matching documents in the result."""
 _TRIED_FOR_WARNING = 1000
@@ -102,7 +102,7 @@ def backtest(
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     trial = _Trial(queries, tested, time.thread_time() + scale * limits.backtest_seconds, select, is_enough)
     read = history.newest_documents if with_samples else history.newest_published
-    newest = islice(read(queries.store, draft.stream, queries.scope), max(documents, 0))
+    newest = islice(read(queries.store, draft.stream, queries.scope, is_brief=True), max(documents, 0))
     batches = Batches(newest, scale * limits.backtest_bytes)
     for rows in batches:
         with holding(rows[-1].size):

@@ -119,7 +119,8 @@ def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> lis
     assert outline is not None
     blocks = _Blocks(join, outline, queries.broker_settings or BrokerSettings())
     deadline = time.thread_time() + limits.backtest_seconds
-    for rows in Batches(islice(_newest(queries, outline.streams), _TRIED_FOR_WARNING), limits.backtest_bytes):
+    newest = islice(_newest(queries, outline.streams, is_brief=True), _TRIED_FOR_WARNING)
+    for rows in Batches(newest, limits.backtest_bytes):
         with holding(rows[-1].size):
             blocks.add_stored(rows, partial(history.payload_of, queries.store), deadline)
         if time.thread_time() > deadline or all(each.matched for each in blocks.trials):
@@ -137,11 +138,13 @@ def _take(rows: Iterator[Any], count: int, most_bytes: float) -> tuple[list[Any]
     return taken, None
 
 
-def _newest(queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True) -> Iterator[Any]:
+def _newest(
+    queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True, is_brief: bool = False
+) -> Iterator[Any]:
     """The documents of some streams that joins get, newest first."""
     read = [None] if None in streams else set(streams)
     newest = partial(history.newest_documents, only_own_samples=True) if with_samples else history.newest_published
-    rows = (newest(queries.store, stream, queries.scope) for stream in read)
+    rows = (newest(queries.store, stream, queries.scope, is_brief=is_brief) for stream in read)
     for row in heapq.merge(*rows, key=attrgetter("number"), reverse=True):
         if not (prefix := prefix_in(row.stream)) or row.stream != prefix + NOTICES:
             yield row

@@ -88,7 +88,8 @@ def _naming_tenants(table: pa.Table) -> _Refusals:
 def _prefixed_rows(table: pa.Table) -> Iterator[tuple[int, dict[str, Any]]]:
     """The rows that may concern a tenant, with their numbers."""
     is_prefixed = pc.or_kleene(*(pc.starts_with(table[name], "@") for name in ("subscription_id", "endpoint")))
-    numbers = pc.indices_nonzero(is_prefixed.combine_chunks())
+    if not len(numbers := pc.indices_nonzero(is_prefixed.combine_chunks())):
+        return iter(())
     rows = (
         table.select([*FIELDS, "endpoint", "delay_seconds", "area", "once_per", "once_per_seconds"])
         .take(numbers)

@@ -35,16 +35,24 @@ _PUBLISHED = sa.select(
     sa.case((sa.func.length(_document.payload) <= _INLINE_BYTES, _document.payload)).label("payload"),
     sa.false().label("is_sample"),
 )
+_BRIEF = sa.select(*_PUBLISHED.selected_columns["number", "stream", "received_at", "size", "payload"])
 
 
 def newest_documents(
-    store: Store, stream: str | None, scope: Scope = EVERYTHING, *, only_own_samples: bool = False
+    store: Store,
+    stream: str | None,
+    scope: Scope = EVERYTHING,
+    *,
+    only_own_samples: bool = False,
+    is_brief: bool = False,
 ) -> Iterator[Any]:
     """Rows of documents and samples with their `size`, newest first, to try a draft on. A large payload is None.
 
-    With `only_own_samples`, the operator does not get the samples of tenants.
+    With `only_own_samples`, the operator does not get the samples of tenants. If it `is_brief`, a row may have
+    only what `StoredBatch` needs.
     """
-    both = (newest_published(store, stream, scope), _newest_samples(store, stream, scope, only_own_samples))
+    published = newest_published(store, stream, scope, is_brief=is_brief)
+    both = (published, _newest_samples(store, stream, scope, only_own_samples))
     yield from heapq.merge(*both, key=attrgetter("number"), reverse=True)
 
 
@@ -67,18 +75,23 @@ def _newest_samples(store: Store, stream: str | None, scope: Scope, only_own: bo
 
 
 @lru_cache(_KEPT_QUERIES)
-def _published_pages(scope: Scope, stream: str | None) -> tuple[sa.Executable, sa.Executable]:
+def _published_pages(
+    scope: Scope, stream: str | None, columns: sa.Select[*tuple[Any, ...]]
+) -> tuple[sa.Executable, sa.Executable]:
     """The queries for the first page, and for the page `before` a number."""
     is_earlier = _document.number < sa.bindparam("before")
-    first = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS)
-    return first, scope.newest_documents(_PUBLISHED, stream, _LATER_PAGE_ROWS, is_earlier)
+    first = scope.newest_documents(columns, stream, _PAGE_ROWS)
+    return first, scope.newest_documents(columns, stream, _LATER_PAGE_ROWS, is_earlier)
 
 
-def newest_published(store: Store, stream: str | None, scope: Scope, *conditions: Any) -> Iterator[Any]:
+def newest_published(
+    store: Store, stream: str | None, scope: Scope, *conditions: Any, is_brief: bool = False
+) -> Iterator[Any]:
     """As `newest_documents`, without samples."""
-    first, later = _published_pages(scope, stream)
+    columns = _BRIEF if is_brief else _PUBLISHED
+    first, later = _published_pages(scope, stream, columns)
     if conditions:
-        first = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, *conditions)
+        first = scope.newest_documents(columns, stream, _PAGE_ROWS, *conditions)
     with store.reading() as connection:
         rows = connection.execute(first).all()
     yield from rows
