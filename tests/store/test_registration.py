@@ -1,13 +1,15 @@
 """Registration validates and then writes."""
 
 from collections.abc import Iterator
+from unittest import mock
 
 import pyarrow as pa
 import pytest
 import sqlalchemy as sa
 
 from sardonyx.errors import InvalidFieldError
-from sardonyx.store import Delivery, tables
+from sardonyx.store import Delivery, Store, subscriptions, tables
+from sardonyx.store.incoming import Incoming
 from sardonyx.subscriptions.tabular import SCHEMA, SubscriptionBatch
 from tests.store.conftest import ServiceWay, Start
 
@@ -73,3 +75,18 @@ def test_another_process_completes_a_cycle_during_validation(start: Start) -> No
     assert [each.kind for each in way.service.register_many(rows()).refused] == ["cycle"]
     assert way.column(tables.subscription.c.query) == ["/former", one]
     assert way.column(tables.unregistered.c.subscription_id) == []
+
+
+def test_a_failed_change_leaves_no_row_for_the_next(store: Store) -> None:
+    def fail(_connection: sa.Connection) -> None:
+        raise OSError("the disk is full")
+
+    store.register("kept", "/a")
+    with mock.patch.object(Incoming, "write", side_effect=OSError), pytest.raises(OSError):
+        store.register("failed", "/b")
+    with pytest.raises(OSError, match="full"):
+        subscriptions.unregister(store, ["kept"], fail)
+    assert subscriptions.unregister(store, ["absent"]) == ["absent"]
+    store.register("next", "/c")
+    with store.reading() as connection:
+        assert set(connection.scalars(sa.select(tables.subscription.c.subscription_id))) == {"kept", "next"}

@@ -373,10 +373,9 @@ class Registration:
                 yield row, error.with_traceback(None)
 
     def _forbidden_joins(self, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
-        refusal, is_join = self._policy.publish_refusal, pc.equal(table["language"], "xscl")
-        if refusal is None or not pc.any(is_join).as_py():
+        refusal = self._policy.publish_refusal
+        if refusal is None or not pc.any(may_publish := _may_publish(table)).as_py():
             return
-        may_publish = pc.and_(is_join, pc.match_substring(table["query"], "publish", ignore_case=True))
         index = self._policy.judge()
         # One at a time: of rows with the same id, any may be the one that is written.
         for row in pc.indices_nonzero(may_publish.combine_chunks()).to_pylist():
@@ -604,6 +603,8 @@ class Registration:
 
     def _cycles(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         """Among the operator's joins; those of a tenant have streams of their own, which `admit` checks."""
+        if not pc.any(_may_publish(table)).as_py():  # no other row closes a cycle, and finding stored joins is a scan
+            return
         rows = pc.indices_nonzero(pc.equal(table["language"], "xscl").combine_chunks()).to_pylist()
         prefixes = {row: prefix_in(table["subscription_id"][row].as_py()) for row in rows}
         names = set(filter(None, map(tenant_of, prefixes.values())))
@@ -618,6 +619,14 @@ class Registration:
             # A row that replaces a join by a filter may break a cycle.
             index.unregister(table.filter(pc.not_equal(table["language"], "xscl"))["subscription_id"].to_pylist())
             yield from ((rows[at], error) for at, error in _compile(index, table.take(rows)))
+
+
+def _may_publish(table: pa.Table) -> Any:
+    """For each row, whether it is a join that contains the word."""
+    is_join = pc.equal(table["language"], "xscl")
+    if not pc.any(is_join).as_py():
+        return is_join
+    return pc.and_(is_join, pc.match_substring(table["query"], "publish", ignore_case=True))
 
 
 def _is_import(table: pa.Table) -> bool:

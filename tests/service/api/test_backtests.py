@@ -90,3 +90,16 @@ def test_each_document_of_a_batch_may_have_the_whole_budget(tmp_path: Path) -> N
         assert batches.call_count > 16
         assert (found.tried, found.matched, list(found.caveats)) == (21, 21, [])
         assert [each.values for each in found.unreadable] == [21]
+
+
+@pytest.mark.parametrize(("cost_limit", "is_batched"), [(10_000_000, True), (4000, False)])
+def test_the_blocks_of_a_join_are_tried_in_batches(tmp_path: Path, cost_limit: int, is_batched: bool) -> None:
+    with client_of(make(tmp_path, broker={"limits": {"cost_limit": cost_limit}})) as client:
+        publish(client, [f"<a id='{number}'>{(30 + (number == 0)) * '<b/>'}</a>" for number in range(21)])
+        query = "/a[b[count(preceding-sibling::b) = 30]][@id->x] FOLLOWED BY{x = y, 1 h} /c[@id->y]"
+        with mock.patch.object(Batches, "match", autospec=True, side_effect=Batches.match) as batches:
+            made = client.put("/v1/subscriptions/q", json={"query": query, "language": "xscl"})
+        (warning,) = (each for each in made.json()["warnings"] if "none of" in each)
+        assert "/c" in warning
+        assert "21 documents" in warning
+        assert batches.call_count == 3 if is_batched else batches.call_count > 16
