@@ -81,12 +81,12 @@ def test_a_failed_change_leaves_no_row_for_the_next(store: Store) -> None:
     def fail(_connection: sa.Connection) -> None:
         raise OSError("the disk is full")
 
-    store.register("kept", "/a")
+    store.register_many({"kept": "/a"})
     with mock.patch.object(Incoming, "write", side_effect=OSError), pytest.raises(OSError):
-        store.register("failed", "/b")
+        store.register_many({"failed": "/b"})
     with pytest.raises(OSError, match="full"):
         subscriptions.unregister(store, ["kept"], fail)
     assert subscriptions.unregister(store, ["absent"]) == ["absent"]
-    store.register("next", "/c")
+    store.register_many({"next": "/c"})
     with store.reading() as connection:
         assert set(connection.scalars(sa.select(tables.subscription.c.subscription_id))) == {"kept", "next"}

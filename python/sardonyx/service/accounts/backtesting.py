@@ -28,15 +28,15 @@ from sardonyx.service.settings import RequestLimits
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.reading.stored_batch import StoredBatch
 from sardonyx.store.records import Backtest
 from sardonyx.store.reference_data.alone import Alone
+from sardonyx.store.stored_batch import StoredBatch
 from sardonyx.subscriptions.unreadable import UnreadableTally
 from sardonyx.wording import counted
 
 __all__ = [
     "SHOWN",
-    "Batches",
+    "RowBatches",
     "Select",
     "alone",
     "backtest",
@@ -103,7 +103,7 @@ def backtest(
     trial = _Trial(queries, tested, time.thread_time() + scale * limits.backtest_seconds, select, is_enough)
     read = history.newest_documents if with_samples else history.newest_published
     newest = islice(read(queries.store, draft.stream, queries.scope, is_brief=True), max(documents, 0))
-    batches = Batches(newest, scale * limits.backtest_bytes)
+    batches = RowBatches(newest, scale * limits.backtest_bytes)
     for rows in batches:
         with holding(rows[-1].size):
             if not trial.add(rows):
@@ -111,7 +111,7 @@ def backtest(
     return trial.result("limits.backtest_bytes" if batches.is_cut_short else None)
 
 
-class Batches:
+class RowBatches:
     """Rows from `history`, up to a total size. Batches grow, since the first may be enough; a large row ends one."""
 
     def __init__(self, rows: Iterable[Any], most_bytes: float) -> None:

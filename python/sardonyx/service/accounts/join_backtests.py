@@ -21,16 +21,16 @@ from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, Subscription, to_microseconds
 from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.references import Streams
-from sardonyx.service.accounts.backtesting import SHOWN, Batches, Select, alone, holding
+from sardonyx.service.accounts.backtesting import SHOWN, RowBatches, Select, alone, holding
 from sardonyx.service.settings import RequestLimits
 from sardonyx.service.summaries.rule_comments import comment_in
 from sardonyx.service.summaries.wording import short
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.reading.stored_batch import StoredBatch
 from sardonyx.store.records import Backtest, BlockTrial
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.stored_batch import StoredBatch
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.unreadable import UnreadableTally
 
@@ -120,7 +120,7 @@ def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> lis
     blocks = _Blocks(join, outline, queries.broker_settings or BrokerSettings())
     deadline = time.thread_time() + limits.backtest_seconds
     newest = islice(_newest(queries, outline.streams, is_brief=True), _TRIED_FOR_WARNING)
-    for rows in Batches(newest, limits.backtest_bytes):
+    for rows in RowBatches(newest, limits.backtest_bytes):
         with holding(rows[-1].size):
             blocks.add_stored(rows, partial(history.payload_of, queries.store), deadline)
         if time.thread_time() > deadline or all(each.matched for each in blocks.trials):

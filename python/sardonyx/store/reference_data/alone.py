@@ -12,12 +12,12 @@ from sardonyx.explanation import Explanation
 from sardonyx.model import DeadLetter, Document, Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.matching import Matches
-from sardonyx.store.reading.stored_batch import StoredBatch
 from sardonyx.store.reference_data.enrichment import Enrichment
 from sardonyx.store.reference_data.explaining import as_written
 from sardonyx.store.reference_data.lookups import Lookups, failure
 from sardonyx.store.reference_data.matcher import LookupMatcher
 from sardonyx.store.reference_data.queries import Values
+from sardonyx.store.stored_batch import StoredBatch
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.hints import add_hints
 from sardonyx.subscriptions.lookups import translate

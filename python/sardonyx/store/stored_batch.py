@@ -15,7 +15,7 @@ __all__ = ["StoredBatch"]
 
 
 class StoredBatch:
-    """The columns of some rows from `history`. The id of a document is its number."""
+    """The columns of some rows from `reading.history`. The id of a document is its number."""
 
     def __init__(
         self, rows: Sequence[Any], payload_of: Callable[[int], bytes | None], shown: Callable[[str], str | None] = str
