@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache
 from typing import Any
+from uuid import uuid4
 
 import pyarrow as pa
 import sqlalchemy as sa
@@ -58,8 +59,9 @@ class Incoming:
         names = (*FIELDS, *_OPTIONS)
         dialect = sqlite.dialect() if is_sqlite else postgresql.dialect()  # type: ignore[no-untyped-call]
         self._columns = ", ".join(f"{name} {_known[name].type.compile(dialect)}" for name in names)
-        # The database may have a table of this name that is not ours.
-        self.table = sa.table("sardonyx_incoming", *map(sa.column, names), schema="temp" if is_sqlite else "pg_temp")
+        # A temporary table hides any other of its name, and SQLite's stays on connections that programs also use.
+        name, schema = (f"sardonyx_incoming_{uuid4().hex}", "temp") if is_sqlite else ("sardonyx_incoming", "pg_temp")
+        self.table = sa.table(name, *map(sa.column, names), schema=schema)
         own = self.table.c
         is_incoming = _known.subscription_id.in_(sa.select(own.subscription_id))
         self._edited_joins = sa.select(*(_known[name] for name in FIELDS)).where(
@@ -82,7 +84,7 @@ class Incoming:
         """A block of a write transaction in which the table exists, and the triggers for direct writes do nothing."""
         if self._is_sqlite:
             # The table stays: after each change of a schema, SQLite compiles all statements of the connection again.
-            connection.exec_driver_sql(f"CREATE TEMPORARY TABLE IF NOT EXISTS sardonyx_incoming ({self._columns})")
+            connection.exec_driver_sql(f"CREATE TEMPORARY TABLE IF NOT EXISTS {self.table.name} ({self._columns})")
             connection.execute(_SET_REGISTERING, {"is_on": True})
             yield
             connection.execute(_SET_REGISTERING, {"is_on": None})
@@ -120,7 +122,10 @@ class Incoming:
 
     def _upsert_statement(self) -> sa.Insert:
         own = self.table.c
-        values: dict[str, Any] = {"version": sa.cast(_NEW_VERSION, sa.BigInteger), "match_count": sa.literal_column("0")}
+        values: dict[str, Any] = {
+            "version": sa.cast(_NEW_VERSION, sa.BigInteger),
+            "match_count": sa.literal_column("0"),
+        }
         for name in _OPTIONS:
             given = sa.bindparam(f"given_{name}", type_=_known[name].type)
             values[name] = sa.func.coalesce(own[name], sa.cast(given, given.type))
