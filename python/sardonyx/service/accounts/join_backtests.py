@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import heapq
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, date, datetime
 from functools import partial
-from itertools import islice
+from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Any
 
@@ -21,7 +21,7 @@ from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, Subscription, to_microseconds
 from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.references import Streams
-from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
+from sardonyx.service.accounts.backtesting import SHOWN, RowBatches, Select, alone, holding
 from sardonyx.service.settings import RequestLimits
 from sardonyx.service.summaries.rule_comments import comment_in
 from sardonyx.service.summaries.wording import short
@@ -30,6 +30,7 @@ from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, BlockTrial
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.stored_batch import StoredBatch
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.unreadable import UnreadableTally
 
@@ -117,14 +118,13 @@ def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> lis
     outline = outline_of(alone(queries, join).index, join.subscription_id)
     assert outline is not None
     blocks = _Blocks(join, outline, queries.broker_settings or BrokerSettings())
-    deadline, size = time.thread_time() + limits.backtest_seconds, 0
-    for row in islice(_newest(queries, outline.streams), _TRIED_FOR_WARNING):
-        is_over = size > limits.backtest_bytes or time.thread_time() > deadline
-        if is_over or all(each.matched for each in blocks.trials):
+    deadline = time.thread_time() + limits.backtest_seconds
+    newest = islice(_newest(queries, outline.streams, is_brief=True), _TRIED_FOR_WARNING)
+    for rows in RowBatches(newest, limits.backtest_bytes):
+        with holding(rows[-1].size):
+            blocks.add_stored(rows, partial(history.payload_of, queries.store), deadline)
+        if time.thread_time() > deadline or all(each.matched for each in blocks.trials):
             break
-        size += row.size
-        with holding(row.size):
-            blocks.add(_document(queries, row, row.document_id))
     return [str(each) for each in blocks.trials if each.tried and not each.matched]
 
 
@@ -138,11 +138,13 @@ def _take(rows: Iterator[Any], count: int, most_bytes: float) -> tuple[list[Any]
     return taken, None
 
 
-def _newest(queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True) -> Iterator[Any]:
+def _newest(
+    queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True, is_brief: bool = False
+) -> Iterator[Any]:
     """The documents of some streams that joins get, newest first."""
     read = [None] if None in streams else set(streams)
     newest = partial(history.newest_documents, only_own_samples=True) if with_samples else history.newest_published
-    rows = (newest(queries.store, stream, queries.scope) for stream in read)
+    rows = (newest(queries.store, stream, queries.scope, is_brief=is_brief) for stream in read)
     for row in heapq.merge(*rows, key=attrgetter("number"), reverse=True):
         if not (prefix := prefix_in(row.stream)) or row.stream != prefix + NOTICES:
             yield row
@@ -171,12 +173,25 @@ class _Blocks:
             matched = {name for name, _ in self._broker.results(document)}
         except DocumentError, EvaluationError:
             return
-        self.trials = [
-            replace(each, tried=each.tried + 1, matched=each.matched + (str(each.block) in matched))
-            if each.stream in (None, document.stream)
-            else each
-            for each in self.trials
-        ]
+        self._count([(document.stream, matched)])
+
+    def add_stored(self, rows: Sequence[Any], payload_of: Callable[[int], bytes | None], deadline: float) -> None:
+        """As `add`, for rows from `history`. Costly ones are tried only until the `deadline`, a `time.thread_time`."""
+        batch = StoredBatch(rows, payload_of)
+        if (found := batch.match(self._broker)) is None:
+            for row in takewhile(lambda _: time.thread_time() <= deadline, rows):
+                self.add_stored([row], payload_of, deadline)
+            return
+        failed = {letter.document_id for letter in found.letters}
+        documents = zip(batch.names, batch.streams, strict=True)
+        self._count([(stream, found.ids[name]) for name, stream in documents if name not in failed])
+
+    def _count(self, documents: Sequence[tuple[str | None, Collection[str]]]) -> None:
+        """Each document is given as its stream and the blocks that it matches."""
+        for at, trial in enumerate(self.trials):
+            name = str(trial.block)
+            fitting = [name in matched for stream, matched in documents if trial.stream in (None, stream)]
+            self.trials[at] = replace(trial, tried=trial.tried + len(fitting), matched=trial.matched + sum(fitting))
 
 
 class _Tally:
