@@ -16,6 +16,8 @@ use std::hash::{BuildHasher, Hash};
 /// The most constants that are counted for one look-up, and for one look-up of one signature.
 const COUNTED_CONSTANTS: u32 = 1 << 14;
 const COUNTED_ROWS: usize = 1 << 12;
+/// Beyond so many signatures, only some of those with one or two rows are counted.
+const COUNTED_SIGNATURES: usize = 1 << 14;
 /// The most rows of a signature whose constants are averaged in an estimate.
 const ESTIMATED_ROWS: usize = 256;
 /// The share of documents that pass a look-up which only one row has.
@@ -100,9 +102,10 @@ pub(super) struct Selectivities {
 impl Selectivities {
     pub(super) fn new(builder: &SegmentBuilder, by_signature: &SignatureRows) -> Selectivities {
         let mut counted = Selectivities::default();
+        let step = builder.signatures.len().div_ceil(COUNTED_SIGNATURES);
         for (number, signature) in builder.signatures.iter().enumerate() {
             let rows = by_signature.rows(number);
-            if rows.is_empty() {
+            if rows.is_empty() || rows.len() <= 2 && !number.is_multiple_of(step) {
                 continue;
             }
             let look_ups = LookUps::of(&Query { cells: &builder.cells, root: signature.root }, signature.slots);

@@ -91,19 +91,12 @@ impl GroupScanner {
         let mut count = 0;
         let word_of = |bits: u32, at: usize| if bits == NO_DATA { 0 } else { data[bits as usize + at] };
         for (at, (alive, rows)) in self.alive.iter().zip(rows.chunks(BLOCK_MEMBERS)).enumerate() {
-            if *alive == 0 {
-                continue;
-            }
             let inexact = if is_key_known { word_of(groups[group].inexact, at) } else { u64::MAX };
             let unproven = self.doubtful[at] | inexact;
-            let doubtful = self.doubtful[at] & !word_of(groups[group].shared_owner, at);
-            for bit in set_bits(*alive) {
-                let verdict = match (unproven >> bit & 1, doubtful >> bit & 1) {
-                    (0, _) => Verdict::Proven,
-                    (_, 0) => Verdict::Unsure,
-                    _ => Verdict::Doubtful,
-                };
-                report(rows[bit as usize], verdict);
+            set_bits(alive & !unproven).for_each(|bit| report(rows[bit as usize], Verdict::Proven));
+            for bit in set_bits(alive & unproven) {
+                let doubtful = self.doubtful[at] & !word_of(groups[group].shared_owner, at);
+                report(rows[bit as usize], if doubtful >> bit & 1 == 1 { Verdict::Doubtful } else { Verdict::Unsure });
             }
             count += alive.count_ones() as usize;
         }
