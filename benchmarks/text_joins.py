@@ -12,11 +12,11 @@ from random import Random
 
 import pyarrow as pa
 from lxml import etree
+from tests.support.oracles.searches import Record
 
 from benchmarks import data, literature
 from benchmarks.measure import Figure, median_ratio
 from sardonyx import Broker, BrokerSettings
-from tests.support.oracles.searches import Record
 
 __all__ = ["run"]
 
@@ -128,7 +128,10 @@ def compare_states(payloads: Sequence[bytes]) -> Iterator[Figure]:
     for name, result in _RESULTS.items():
         size = state_bytes(result, None)
         ratio = size / state_bytes(result, BrokerSettings(joins={"results": False}))
-        details = {"bytes for a document": size / len(payloads), "with SELECT *": state_bytes("*", None) / len(payloads)}
+        details = {
+            "bytes for a document": size / len(payloads),
+            "with SELECT *": state_bytes("*", None) / len(payloads),
+        }
         yield Figure("text_joins", f"state for {name} / without results", ratio, "times", _BAR, details=details)
 
 

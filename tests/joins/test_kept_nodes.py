@@ -109,7 +109,9 @@ def random_element(random, depth=0):
     attributes = random.choice(["", " m='1'", " m='2' p:m='&amp;'", " xmlns:q='urn:q'", " xmlns:p='urn:other'"])
     leaves = ["u", " v&lt; ", "<!--w-->", "<?i j?>"]
     count = random.randint(0, 5 - depth) if depth < 3 else 0
-    parts = (random.choice(leaves) if random.random() < 0.5 else random_element(random, depth + 1) for _ in range(count))
+    parts = (
+        random.choice(leaves) if random.random() < 0.5 else random_element(random, depth + 1) for _ in range(count)
+    )
     return f"<{name}{attributes}>{''.join(parts)}</{name}>"
 
 

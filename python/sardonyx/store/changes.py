@@ -140,7 +140,12 @@ def has_trace(connection: sa.Connection, version: int) -> bool:
     return bool(connection.scalar(sa.select(sa.or_(*traces))))
 
 
-def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED, parameters: Mapping[str, object] | None = None) -> Generator[pa.Table]:
+def as_tables(
+    connection: sa.Connection,
+    query: sa.Executable,
+    schema: pa.Schema = CHANGED,
+    parameters: Mapping[str, object] | None = None,
+) -> Generator[pa.Table]:
     """The result of a query, `ROWS` at a time."""
     with connection.execute(query, parameters, execution_options={"yield_per": ROWS}) as rows:
         for part in rows.partitions():

@@ -12,7 +12,14 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.store import tables
-from sardonyx.store.joins.chained_pauses import Join, is_of_owner, joins_among, stored_joins, stored_owner, streams_of_join
+from sardonyx.store.joins.chained_pauses import (
+    Join,
+    is_of_owner,
+    joins_among,
+    stored_joins,
+    stored_owner,
+    streams_of_join,
+)
 from sardonyx.store.scope import prefix_in
 
 __all__ = ["NO_PUBLISHER", "Orphans"]
