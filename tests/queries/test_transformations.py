@@ -335,8 +335,10 @@ def test_a_condition_fails_whatever_the_result_depends_on(strategy: str, conditi
 
 STRING_RESULTS = [
     "<r n='a{string($o/x)}b'>{string($o/@k)}</r>",
-    "<r>{string($o/x)}{string($o/y)}-{string($o/x), string($o/none), string($o), "
-    "$o/none, string($o/y), $o/y, string($o/x)}</r>",
+    (
+        "<r>{string($o/x)}{string($o/y)}-{string($o/x), string($o/none), string($o), "
+        "$o/none, string($o/y), $o/y, string($o/x)}</r>"
+    ),
     "string($o/x)",
     "(string($o/none), <e/>, string($o/y))",
     "<r>{string($o/none), $o/@k}</r>",
