@@ -57,8 +57,15 @@ class _Setting:
         self._default = default
         self._options = options
 
+    def __set_name__(self, owner: type[Values], name: str) -> None:
+        self._name = name
+
     def __get__(self, values: Values | None, owner: type[Values]) -> Any:
-        return Field(self._default, **self._options) if values is None else self._default
+        if values is not None:
+            return self._default
+        if self._name in getattr(owner, "__pydantic_fields__", ()):  # subclasses inherit the field, and may change it
+            raise AttributeError(self._name)
+        return Field(self._default, **self._options)
 
 
 def _setting(default: Any, doc: str) -> Any:

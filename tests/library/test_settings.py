@@ -77,6 +77,17 @@ def test_times(written: Any, seconds: float) -> None:
     assert JoinSettings(ahead_by_stream={"a": written}).for_core()["ahead_us_by_stream"] == {"a": seconds * 1_000_000}
 
 
+@pytest.mark.filterwarnings("error")
+def test_a_subclass_passes_on_its_own_default() -> None:
+    class Shallow(Limits, frozen=True):
+        depth: int = 5
+
+    class Derived(Shallow, frozen=True):
+        pass
+
+    assert (Derived().depth, Derived().nodes) == (5, Limits().nodes)
+
+
 def test_they_are_values() -> None:
     one = BrokerSettings(joins=JoinSettings(timestamps={"news": "//date"}), limits=Limits(depth=7))
     other = pickle.loads(pickle.dumps(one))

@@ -99,6 +99,15 @@ def test_a_changed_mapping_or_file_is_compiled_again(broker, compiled, tmp_path)
     assert len(compiled) == 5
 
 
+@pytest.mark.skipif(not os.path.isdir("/dev/fd"), reason="pipes have no paths")
+def test_fields_may_come_from_a_pipe():
+    reading, writing = os.pipe()
+    with open(reading, "rb"):
+        with open(writing, "w") as pipe:
+            pipe.write("fields: {n: /a/@n}")
+        assert Broker().match("<a n='7'/>", fields=f"/dev/fd/{reading}") == ([], {"n": "7"})
+
+
 def test_a_mapping_has_the_namespaces_of_the_broker():
     broker = Broker(namespaces={"s": "urn:shop"})
     assert broker.match("<a xmlns='urn:shop'>x</a>", fields={"a": "/s:a"}) == ([], {"a": "x"})

@@ -73,7 +73,8 @@ def _content(given: object) -> Hashable:
             return repr([(column.name, column.spec) for column in declared(given)])
     if not isinstance(given, str | os.PathLike):
         return None
+    file = Path(os.path.expanduser(given))
     try:
-        return ("file", Path(os.path.expanduser(given)).read_bytes())
+        return ("file", file.read_bytes()) if file.is_file() else None  # a pipe can be read only once
     except OSError:
         return None
