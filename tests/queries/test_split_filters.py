@@ -85,6 +85,7 @@ def test_an_alternative_that_is_tried_one_by_one_is_reported():
         ("xpath3", "/*[local-name() eq 'order']/*[local-name() = 'buyer' and . = 'b1']", '/*:order/*:buyer = "b1"'),
         ("xpath", "/*[namespace-uri() = '' and local-name() = 'order']/buyer = 'b1'", '/order/buyer = "b1"'),
         ("xpath3", "/*[local-name() = 'order'][namespace-uri(.) eq '']/buyer = 'b1'", '/order/buyer = "b1"'),
+        ("xpath", "/*[name() = 'order']/*[name() = 'buyer'] = 'b1'", '/*:order/*:buyer = "b1"'),
         ("xpath", "/order[substring(zip, 1, 2) = '47']", 'starts-with(/order/zip, "47")'),
         ("xpath3", "/order/zip['47' eq substring(., 1, 2)]", 'starts-with(/order/zip, "47")'),
     ],
@@ -139,3 +140,12 @@ def test_a_namespace_that_reads_like_a_wildcard_stays_a_condition(uri):
     broker = registered([f"/*[namespace-uri() = '{uri}' and local-name() = 'a'] = 'x'"])
     assert (broker.match("<a xmlns='u'>x</a>"), broker.match(f"<a xmlns='{uri}'>x</a>")) == ([], ["0"])
     assert "Q{" not in str(broker.explain("0", "<a/>"))
+
+
+@pytest.mark.parametrize("sequence", ["//(b | a)", "/r/(a | b)", "(//b | //a)", "/r/b | /r/a", "/*/(a | *:b | none)"])
+def test_a_loop_over_a_union_of_names_is_a_plan_in_document_order(sequence):
+    broker = registered([f"for $x at $n in {sequence} return concat($n, $x)"], "xquery")
+    broker.register("1", f"for $x in {sequence} where $x/@k = '1' return string($x)", language="xquery")
+    document = "<r><a k='1'>u</a><c k='1'>v</c><b k='1'>w</b><a>x</a></r>"
+    assert broker.transform(document) == {"0": "1u 2w 3x", "1": "u w"}
+    assert "by the evaluator" not in str(broker.explain("1", document))

@@ -22,6 +22,7 @@ def _flat(pick: Pick, number: int) -> str:
         f"<room><size>{_number(pick)}</size><side>d{pick.below(3)}</side></room>" for _ in range(pick.below(3))
     ]
     children += [f'<city xmlns="{NAMESPACE}">c{pick.below(8)}</city>'] * pick.chance(30)
+    children += [f'<o:city xmlns:o="{NAMESPACE}">c{pick.below(8)}</o:city>'] * pick.chance(30)
     return f'<flat id="{number}" kind="k{pick.below(3)}">{"".join(children)}</flat>'
 
 
@@ -39,7 +40,15 @@ def _of_offer(pick: Pick) -> str:
 
 
 def _named_city(pick: Pick) -> str:
-    name = pick.of(("local-name() = 'city'", "'city' = local-name(.)", "local-name() = 'rent'"))
+    name = pick.of(
+        (
+            "local-name() = 'city'",
+            "'city' = local-name(.)",
+            "local-name() = 'rent'",
+            "name() = 'city'",
+            "name(.) = 'o:city'",
+        )
+    )
     uri = f"namespace-uri() = '{pick.of(('', NAMESPACE))}'"
     test = f". = 'c{pick.below(8)}'"
     predicates = pick.of(

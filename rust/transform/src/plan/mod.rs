@@ -11,6 +11,7 @@ mod memory;
 mod schema_rewrite;
 pub(crate) mod streams;
 pub(crate) mod template;
+pub(crate) mod unions;
 
 use conditions::{Condition, ConditionId};
 use foldhash::fast::FixedState;

@@ -25,6 +25,7 @@ use crate::plan::conditions::{ConditionId, ConditionKind, Constant};
 use crate::plan::interned::Interned;
 use crate::plan::streams::StreamId;
 use crate::plan::template::{LoopConditions, Template, is_directly_writable};
+use crate::plan::unions::merge_unions;
 use crate::worker::path_matcher::PathAutomaton;
 use crate::worker::pool::WorkerPool;
 use candidates::{PendingForms, ScreenedForms};
@@ -307,7 +308,10 @@ impl Segment {
     }
 
     fn add(&mut self, registration: Registration, warning: Option<Box<str>>) {
-        let Registration { id, query, namespaces, stream, notify_empty, module } = registration;
+        let Registration { id, query, namespaces, stream, notify_empty, mut module } = registration;
+        if self.options.strategy != Strategy::Naive {
+            merge_unions(&mut module.body);
+        }
         let (namespaces, stream) = self.share_context(namespaces, stream);
         self.has_named_stream |= stream.is_some();
         let compiled = compile(&module, &mut self.operators);

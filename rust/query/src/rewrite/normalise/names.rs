@@ -1,4 +1,6 @@
 //! `*[local-name() = 'x']` as the name test `*:x`, and with `namespace-uri()` beside it as an expanded name.
+//!
+//! `*[name() = 'p:x']` gets the same name test, and keeps its condition for the prefix.
 
 use super::{Ids, Normaliser};
 use crate::ir::alternatives::is_several;
@@ -47,6 +49,10 @@ impl Normaliser<'_> {
                 match self.compared_name(*conjunct) {
                     Some((Function::LocalName, text)) if local.is_none() && is_ncname(&text) => local = Some(text),
                     Some((Function::NamespaceUri, text)) if uri.is_none() && is_plain_uri(&text) => uri = Some(text),
+                    Some((Function::Name, text)) if local.is_none() => {
+                        local = text.rsplit(':').next().filter(|part| is_ncname(part)).map(Box::from);
+                        return true;
+                    }
                     _ => return true,
                 }
                 false
@@ -82,7 +88,9 @@ impl Normaliser<'_> {
             Expr::Path(PathStart::Context, first) => query.steps(first).all(is_self),
             expr => expr == Expr::ContextItem,
         };
-        if !matches!(function, Function::LocalName | Function::NamespaceUri) || !query.list(arguments).all(is_context) {
+        if !matches!(function, Function::Name | Function::LocalName | Function::NamespaceUri)
+            || !query.list(arguments).all(is_context)
+        {
             return None;
         }
         Some((function, self.text(constant)?))
