@@ -50,6 +50,7 @@ BENCHMARKS = {
     "records": "queries that relate records, such as joins, ranks and running totals, against the bare parse",
     "parsing": "bare parsing, beside expat and libxml2",
     "fields": "CPU time of the fields of invoices beside the bare parse, and with a rescued column",
+    "calls": "CPU time of the public calls and the local commands, on one item and on many, each beside a floor",
     "startup": "CPU time of starting a command, beside importing all commands first",
     "command_line": "CPU time of the commands: beside xml2arrow and match_batch; tables and CSV beside JSON lines",
     "small_changes": "CPU time of a checkpoint beside the change that it saves; of a PUT beside a PATCH and matching",
