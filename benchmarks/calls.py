@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import chdir, closing
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
@@ -57,7 +58,7 @@ FILTERS = {f"f{n}": f"/order[customer = 'c{n}'][@total >= {n % 50}]" for n in ra
 SEARCHES = {f"s{n}": f"/order[sx:search(note, 'rush w{n}')]" for n in range(100)}
 RECEIPT = "for $o in /order where $o/customer = 'c%d' return <paid>{string($o/@total)}</paid>"
 JOIN = "/order[@total >= %d][@id->a] NOT FOLLOWED BY{a = b, 1 min} /ship[@order->b]"
-QUERIES = {
+QUERIES: dict[Any, dict[str, str]] = {
     "xpath": dict(list(FILTERS.items())[:100]),
     "xpath3": {f"x{n}": f"/order[customer = 'c{n}'][xs:decimal(@total) > {n}]" for n in range(100)},
     "xquery": {f"t{n}": RECEIPT % n for n in range(100)},
@@ -281,11 +282,11 @@ def _commands(matcher: Matcher) -> list[tuple[str, Work]]:
         ("check q.yaml", lambda: Broker.open("q.yaml")),
         ("index build -s q.txt -o built.sdx", lambda: Broker.open("q.txt").save("changed.sdx")),
         ("index info rules.sdx", lambda: Broker.load("rules.sdx").stats()),
-        ("index remove saved.sdx f2", change_index),
+        ("index remove saved.sdx f2{}", change_index),
         ("relational register other.db -s one.txt", lambda: _stored({"1": "/order"})),
         ("relational unregister other.db 1", lambda: _stored({})),
         ("relational explain rules.db inbox/7.xml", lambda: matcher.explain([ONE])),
-        ("workload make stock -q 1000 -o stock", lambda: _generate(1000)),
+        ("workload make stock -q 1000 -o stock{}", lambda: _generate(1000)),
         ("workload sets", lambda: workloads.describe("stock")),
     ]
 
@@ -358,9 +359,11 @@ def _entries(payload: str) -> list[bytes | str]:
 
 
 def _command(line: str) -> Work:
-    arguments = [sys.executable, "-m", "sardonyx", *line.split()]
+    """`{}` stands for the number of the run, in a command that cannot be repeated as it is."""
+    runs = count()
 
     def work() -> None:
+        arguments = [sys.executable, "-m", "sardonyx", *line.format(next(runs)).split()]
         done = subprocess.run(arguments, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
 
