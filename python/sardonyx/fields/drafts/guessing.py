@@ -62,6 +62,7 @@ _DATE_FORMATS = {
     "yyyy-MM": re.compile(f"{_YEAR}-{_MONTH}"),
 }
 _SHOWN_CHARACTERS = 40
+_KNOWN_VALUES, _KNOWN_CHARACTERS = 64, 64
 
 
 class TypeGuess:
@@ -84,6 +85,8 @@ class TypeGuess:
         self._spellings: dict[str, str] = {}
         self._name, self._commas = name, set() if commas is None else commas
         self._is_code, self._is_date = _CODE.search(name) is not None, "date" in name.split("_")
+        self._known: set[str] = set()
+        """The first short values. A value that comes again changes nothing."""
         self._kinds: set[str] = set()
         self._digits = self._scale = 0
         self._written_digits = 0, 0
@@ -96,7 +99,9 @@ class TypeGuess:
 
     def add(self, text: str) -> None:
         """Count a value."""
-        if text := text.strip(" \t\r\n"):
+        if (text := text.strip(" \t\r\n")) and text not in self._known:
+            if len(self._known) < _KNOWN_VALUES and len(text) <= _KNOWN_CHARACTERS:
+                self._known.add(text)
             self.example = self.example or text
             for spelling in _core.FieldReader.spellings(text):
                 self._spellings.setdefault(spelling, text)

@@ -9,7 +9,7 @@ import re
 from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import groupby
 from typing import Literal
 
@@ -98,6 +98,7 @@ def _joined(words: list[str]) -> str:
     return "_".join(part for part, _ in groupby("_".join(words).split("_")))
 
 
+@lru_cache(maxsize=4096)
 def snake_case(step: str) -> str:
     """The local name in snake case.
 

@@ -104,7 +104,8 @@ class _Seen:
             self.values.add(text)
 
     def add_texts_between_children(self, element: ElementTree.Element) -> None:
-        texts = (element.text, *(child.tail for child in element))
+        texts = [child.tail for child in element]
+        texts.insert(0, element.text)
         if own_texts := [_unmasked(text.strip()) for text in texts if text and not text.isspace()]:
             self.add_text(" ".join(own_texts))
             self.whole_text = self.whole_text or _unmasked("".join(element.itertext()))
@@ -175,6 +176,8 @@ class Draft:
         self._kinds: dict[str, _Seen] = {}
         self._prefixes = {_XML: "xml"}
         self._used: set[str] = set()
+        self._steps: dict[str, str] = {}
+        """The results of `_step` for the first names."""
         self._tags: dict[str, str] = {}
         """The first name in Clark's notation that the current document has for each path."""
         self._namespace_clash = ""
@@ -259,7 +262,10 @@ class Draft:
         """The name test for a name in Clark's notation."""
         uri, _, local = map(_unmasked, name.removeprefix("{").rpartition("}"))
         self._used.add(uri)
-        return f"{self._prefixes[uri]}:{local}" if uri else local
+        step = f"{self._prefixes[uri]}:{local}" if uri else local
+        if len(self._steps) < MOST_NODES:
+            self._steps[name] = step
+        return step
 
     def _child(self, parent: _Seen, step: str, depth: int) -> _Seen | None:
         if step not in parent.children:
@@ -273,32 +279,39 @@ class Draft:
         return parent.children.get(step)
 
     def _add(self, seen: _Seen, element: ElementTree.Element, depth: int, is_json: bool) -> None:
-        written = {} if is_json else element.attrib  # JSON has attributes only as markers
-        attributes = {f"@{self._step(name)}": value for name, value in written.items() if name not in _PARSER_HINTS}
+        known, children = self._steps, seen.children
+        attributes = {}
+        for name, value in () if is_json else element.items():  # JSON has attributes only as markers
+            if name not in _PARSER_HINTS:
+                attributes["@" + (known.get(name) or self._step(name))] = value
         for step, value in attributes.items():
-            if attribute := self._child(seen, step, depth):
+            if attribute := children.get(step) or self._child(seen, step, depth):
                 attribute.add_text(_unmasked(value))
         if not len(element):
-            seen.add_text(_unmasked(text := element.text or ""))
-            if not any(value.strip(" \t\r\n") for value in (text, *attributes.values())) and not _is_nil(
-                element, is_json
-            ):
+            if (text := element.text) and text.strip(" \t\r\n"):
+                seen.add_text(_unmasked(text))
+            elif not "".join(attributes.values()).strip(" \t\r\n") and not _is_nil(element, is_json):
                 seen.blank_attributes.add(frozenset(attributes))
             return
         if seen.keeps_shape and seen.with_text and not seen.with_elements:
             return
         seen.with_elements += 1
         seen.add_texts_between_children(element)
-        steps = [self._step(child.tag) for child in element]
-        counts = Counter(steps)
-        alternating = _alternating(steps) if len(counts) < len(steps) else ()
-        for step, child in zip(steps, element, strict=True):
-            if seen_child := self._child(seen, step, depth):
-                seen_child.is_repeated |= counts[step] > 1 and not (seen_child.keeps_shape and seen_child.children)
-                seen_child.alternates |= step in alternating
+        steps = [known.get(child.tag) or self._step(child.tag) for child in element]
+        counts = Counter(steps) if len(set(steps)) < len(steps) else None
+        alternating = _alternating(steps) if counts and len(counts) > 1 else ()
+        for position, child in enumerate(element):
+            step = steps[position]
+            if seen_child := children.get(step) or self._child(seen, step, depth):
+                if counts:
+                    seen_child.is_repeated |= counts[step] > 1 and not (seen_child.keeps_shape and seen_child.children)
+                    seen_child.alternates |= step in alternating
                 if self._tags.setdefault(seen_child.path, child.tag) != child.tag:
                     self._compare_namespaces(seen_child.path, child.tag)
-                self._add(seen_child, child, depth + 1, is_json)
+                if len(child) or child.keys() or not (text := child.text) or text.isspace():
+                    self._add(seen_child, child, depth + 1, is_json)
+                else:  # most elements have only a text
+                    seen_child.add_text(_unmasked(text))
 
     def _compare_namespaces(self, path: str, tag: str) -> None:
         """Note a clash, unless the two namespaces at a path are versions of each other."""
@@ -352,6 +365,8 @@ def _masked(xml: str) -> str:
     >>> _masked("<județ/>"), _unmasked(_masked("<județ/>"))
     ('<judeéc89bé/>', '<județ/>')
     """
+    if xml.isascii() and "}" not in xml and "\x7f" not in xml:
+        return xml
     return re.sub(r"[^\0-|~]+", lambda found: f"é{found[0].encode().hex()}é", xml)
 
 
