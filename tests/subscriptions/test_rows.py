@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from sardonyx import Broker, BrokerSettings, Subscription
 from sardonyx.store import Store
-from sardonyx.subscriptions.tabular import FIELDS
+from sardonyx.subscriptions.tabular import FIELDS, Defaults
 
 TABLE = """
 SELECT 1 AS id, '/s:order' AS query, 'sales' AS owner, 'shop' AS stream, '{"s": "urn:shop"}' AS namespaces,
@@ -203,3 +203,16 @@ def test_an_ambiguous_row_is_refused(sqlite):
     assert letter.message == "there must be one column 'id', and there are several"
     (letter,) = Broker().register_many(sqlite.execute("SELECT '/a' AS query")).refused
     assert "it needs columns named 'id' and 'query'" in letter.message
+
+
+@pytest.mark.parametrize(
+    "pair", [("é", "/é"), (7, "/b"), ("b", "/b["), ("", "/b"), (True, "/b"), ("b", None), ("\ud800", "/b"), ("a", "/b")]
+)
+@pytest.mark.parametrize("defaults", [None, Defaults(stream="shop", namespaces={"s": "urn:shop"})])
+def test_pairs_are_read_like_other_rows(pair, defaults):
+    outcomes = []
+    for row_type in (tuple, list):
+        broker = Broker()
+        report = broker.register_many([row_type(("a", "/a")), row_type(pair)], defaults=defaults)
+        outcomes.append((report.registered, report.refused, report.warnings, subscriptions_of(broker)))
+    assert outcomes[0] == outcomes[1]

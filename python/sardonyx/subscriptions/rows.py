@@ -26,6 +26,7 @@ from sardonyx.subscriptions.tabular import (
     check,
     subscription_of,
     table_of,
+    table_of_pairs,
 )
 from sardonyx.system.json_objects import DECODER, RepeatedNameError
 
@@ -120,8 +121,10 @@ class RowReader:
             yield first
             yield from rows
 
-    def batch(self, rows: Iterable[object]) -> SubscriptionBatch:
+    def batch(self, rows: Sequence[object]) -> SubscriptionBatch:
         """The batch of some of the rows."""
+        if not self._cursor_names and (pairs := table_of_pairs(rows)) is not None:
+            return SubscriptionBatch(apply_defaults(pairs, self._options.defaults))
         accepted: list[Subscription] = []
         letters = []
         controls: dict[str, dict[int, str]] = {}

@@ -108,7 +108,7 @@ def _from_mapping(mapping: Mapping[Any, Any]) -> Any:
     if "query" in mapping and not isinstance(mapping["query"], str | Mapping):
         return pa.table(mapping)
     return (
-        {**given, "subscription_id": name} if isinstance(given, Mapping) else (name, given)
+        (name, given) if type(given) is str or not isinstance(given, Mapping) else {**given, "subscription_id": name}
         for name, given in mapping.items()
     )
 
