@@ -13,6 +13,7 @@ import click
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.table import Table
+from rich.text import Text
 
 from benchmarks import data
 from benchmarks.measure import Figure, machine, write
@@ -191,12 +192,13 @@ def main(full: bool, papers: bool, only: tuple[str, ...], against: str | None, s
                 try:
                     for figure in _figures(name, papers, full, against, size):
                         figures.append(figure)
-                        progress.console.print(f"{figure.benchmark}: {figure.label}: {figure.value:,.3f} {figure.unit}")
+                        line = f"{figure.benchmark}: {figure.label}: {figure.value:,.3f} {figure.unit}"
+                        progress.console.print(Text(line))
                         # Other benchmarks may yield while their servers run, and drawing would disturb them.
                         write(figures, failures, output, about, redraw=[figure] if papers else [])
                 except Exception as error:
                     failures[name] = f"{type(error).__name__}: {error}"
-                    progress.console.print(f"[red]{name} broke off[/]: {failures[name]}")
+                    progress.console.print(Text.assemble((f"{name} broke off", "red"), f": {failures[name]}"))
                 page = write(figures, failures, output, about, redraw=[] if papers else figures[first:])
                 progress.advance(task)
         except KeyboardInterrupt:
@@ -205,7 +207,7 @@ def main(full: bool, papers: bool, only: tuple[str, ...], against: str | None, s
     for figure in figures:
         bar = "" if figure.bar is None else f"{'≥' if figure.at_least else '≤'} {figure.bar:g}"
         verdict = {None: "", True: "[green]reached[/]", False: "[red]missed[/]"}[figure.reached]
-        shown.add_row(figure.benchmark, figure.label, f"{figure.value:,.3f} {figure.unit}", bar, verdict)
+        shown.add_row(*map(Text, (figure.benchmark, figure.label, f"{figure.value:,.3f} {figure.unit}")), bar, verdict)
     console.print(shown)
     if has_stand_ins:
         console.print(_GENERATED)

@@ -83,6 +83,7 @@ def run(full: bool) -> Iterator[Figure]:
         for name, work, floor in rows:
             yield _figure("calls", name, floor, *_medians([work, floors[floor]], 9 if full else 3))
         for line, call in _commands(matcher):
+            call()  # its first run imports modules, which would raise the floor
             start, own, library = _medians([_command("--version"), _command(line), call], 5 if full else 1)
             yield _figure("commands", line, "its start and the library's call", own, start + library)
 
@@ -109,6 +110,7 @@ def _calls(broker: Broker, matcher: Matcher) -> tuple[dict[str, Work], list[Row]
     floors: dict[str, Work] = {
         "match": lambda: broker.match(ONE),
         "publish": lambda: broker.publish(ONE),
+        "publish, 5 times": lambda: [broker.publish(ONE) for _ in range(5)],
         "a batch of 100 copies": lambda: broker.match_batch(same, threads=1),
         "match_batch on Arrow": lambda: broker.match_batch(TABLE, threads=1),
         "match_batch with fields": lambda: empty.match_batch(TABLE, fields=fields, threads=1),
@@ -158,6 +160,7 @@ def _calls(broker: Broker, matcher: Matcher) -> tuple[dict[str, Work], list[Row]
         ("publish(fields=dict)", lambda: broker.publish(ONE, fields=FIELDS), "publish"),
         ("publish with hits", lambda: hits.publish(ONE), "publish"),
         ("publish_many of one", lambda: broker.publish_many([ONE]), "publish"),
+        ("publish_many of five", lambda: broker.publish_many(5 * [ONE]), "publish, 5 times"),
         ("publish_batch of one", lambda: broker.publish_batch([ONE]), "publish"),
         ("advance, nothing due", lambda: joining.advance(START), "match"),
         ("advance_batch, nothing due", lambda: joining.advance_batch(START), "match"),
@@ -328,7 +331,8 @@ def _register(subscriptions: list[sx.Subscription]) -> None:
 
 
 def _register_many(subscriptions: list[sx.Subscription]) -> None:
-    assert not Broker().register_many(subscriptions).refused
+    report = Broker().register_many(subscriptions)
+    assert not report.refused
 
 
 def _change(broker: Broker, changes: list[Any]) -> None:
@@ -348,8 +352,8 @@ def _stored(queries: dict[str, str]) -> None:
 
 def _generate(subscriptions: int) -> None:
     workload = workloads.load("stock", subscriptions=subscriptions)
-    assert list(workload.documents)
-    assert list(workload.subscriptions)
+    list(workload.documents)
+    list(workload.subscriptions)
 
 
 def _entries(payload: str) -> list[bytes | str]:

@@ -81,6 +81,25 @@ def test_each_figure_is_written_at_once_and_stand_ins_are_announced(
     assert (tmp_path / "early.png").exists()
 
 
+def test_names_of_figures_and_errors_are_no_markup(tmp_path, monkeypatch):
+    def run(full):
+        yield Figure("paths", "/a[b][/c]", 1.0, "s")
+        raise ValueError("/d[/e]")
+
+    monkeypatch.setattr(routing, "run", run)
+    monkeypatch.setattr("benchmarks.measure._draw", lambda figures, path: path.touch())
+    done = CliRunner().invoke(main, ["--only", "routing", "--output", str(tmp_path)])
+    assert (done.exit_code, done.output.count("/a[b][/c]"), done.output.count("/d[/e]")) == (1, 2, 1)
+
+
+@pytest.mark.soak
+def test_each_call_and_command_of_the_sweep_runs():
+    figures = list(import_module("benchmarks.calls").run(False))
+    assert {figure.benchmark for figure in figures} == {"calls", "commands"}
+    assert len({figure.name for figure in figures}) == len(figures)
+    assert all(figure.value > 0 for figure in figures)
+
+
 def test_generated_inputs_stand_in_for_the_shared_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(data, "SHARED", tmp_path / "absent")
     for name in data.REAL_CORPORA:
