@@ -16,7 +16,7 @@ lazy import pyarrow as pa
 lazy import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.errors import EncodingError
+from sardonyx.errors import DocumentError, EncodingError
 from sardonyx.fields import Fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.repair import Repairer
@@ -30,6 +30,7 @@ from sardonyx.joins.reception import Arrived, Reception, document_columns, unnam
 from sardonyx.losses import LossLog
 from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.notification_ids import NotificationIds
+from sardonyx.notification_objects import from_rows, letters_of
 from sardonyx.reports import MatchReport, PublishReport, PublishTables
 from sardonyx.setting_values import BrokerValues, MatcherName
 from sardonyx.subscriptions.match_watch import MatchWatch
@@ -48,6 +49,10 @@ _STATE_BYTES_PER_DOCUMENT = 512
 """Roughly what the join state needs for a document besides its text."""
 _SMALL_DOCUMENTS, _SMALL_BYTES = 4096, 1 << 20
 """So many rows of a table are published at a time if they fit into so many bytes, since each call has a fixed cost."""
+_FEW_DOCUMENTS = 16
+"""Without joins, so many documents are matched one by one, since the Arrow tables of a batch would cost more."""
+_FEW_SECONDS = 0.0005
+"""After about the fixed cost of a batch, the rest of them become one, so that costly documents get several threads."""
 _MEANT_COLUMNS = {
     **dict.fromkeys(("id", "documentid", "docid", "messageid"), "document_id"),
     **dict.fromkeys(("timestamp", "time", "ts", "datetime", "eventtime"), "timestamp"),
@@ -146,6 +151,9 @@ class _Report:
     def add_matches(self, report: MatchReport, documents: Sequence[Document]) -> None:
         self._notifications += report._notifications_of(documents, self.ids)
         self.letters += report.dead_letters([document.document_id for document in documents])
+
+    def add_notifications(self, rows: Iterable[tuple[Any, ...]]) -> None:
+        self._notifications += from_rows(rows)
 
     def add_tables(
         self, tables: Sequence[pa.RecordBatch], documents: Sequence[Document], unreadable: dict[int, EncodingError]
@@ -385,6 +393,8 @@ class Batches:
         if len(chunk) < len(given):
             found.letters += (each for each in given if isinstance(each, DeadLetter))
         if not has_joins:
+            if routes is None and 0 < len(chunk) <= _FEW_DOCUMENTS:
+                chunk = chunk[self._match_few(found, chunk, view, to_microseconds(now), threads, shares) :]
             if chunk:
                 arguments = (chunk, None, now, threads, view, shares, routes)
                 found.add_matches(self.match(*arguments, name=lambda row: chunk[row].document_id), chunk)
@@ -404,6 +414,43 @@ class Batches:
         if arrived.ids.null_count:
             found.letters += unnamed(chunk)
         found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))
+
+    def _match_few(
+        self, found: _Report, documents: list[Document], view: _core.View, now_us: int, threads: int | None, shares: int
+    ) -> int:
+        """Match the first documents one by one, and return their number. The others are left for a batch."""
+        try:
+            singles = list(map(payloads.single, documents))
+        except DocumentError:
+            return 0
+        is_watched = self.watch.is_waiting  # it must see the documents of a call as a whole
+        limit = time.perf_counter() + _FEW_SECONDS
+        has_matched = False
+        for row, (payload, stream, name, arrival_us) in enumerate(singles):
+            is_costly = row < len(singles) - 1 and time.perf_counter() > limit
+            if is_costly and not is_watched and self._workers(threads) > 1:
+                return row
+            names = documents[row].document_id, found.ids.basis(found.ids.identity(documents[row]), stream)
+            own_us = now_us if arrival_us is None else arrival_us
+            rows, errors, _, _ = self.answer(payload, stream, own_us, name, names, None, view, shares)
+            found.add_notifications(rows)
+            if errors:
+                found.letters += self._repairer.advised_letters(letters_of(errors, name), payload)
+            has_matched = has_matched or bool(rows)
+        if is_watched:
+            self.watch.see_documents(documents, has_matched=has_matched)
+        return len(documents)
+
+    def answer(
+        self, payload: bytes | str, stream: str | None, arrival_us: int | None, name: str | None, names: _core.Names,
+        reader: _core.FieldReader | None, view: _core.View, shares: int,
+    ) -> _core.Answer:  # fmt: skip
+        """`Index.answer` for one document, which is repaired if it must be and may be."""
+        matcher, hits = self._matcher, self._settings.hits
+        answer = self._index.answer(payload, stream, arrival_us, names, matcher, hits, reader, view, shares)
+        if answer[1] and (fixed := self._repairer.payload(payload, name)) != payload:
+            return self._index.answer(fixed, stream, arrival_us, names, matcher, hits, reader, view, shares)
+        return answer
 
     def publish_columns(
         self, documents: DocumentColumns, ids: NotificationIds, shares: int

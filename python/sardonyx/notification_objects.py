@@ -7,13 +7,12 @@ document and hashing the id. So the fields are set in a mutable object with the 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import repeat
 from typing import Any
 
 from sardonyx import _core
-from sardonyx.model import DeadLetter, Hit, Notification
+from sardonyx.model import DeadLetter, Notification
 
-__all__ = ["from_rows", "letters_of", "of_document"]
+__all__ = ["from_rows", "letters_of"]
 
 
 class _Mutable:
@@ -40,22 +39,6 @@ def from_rows(rows: Iterable[tuple[Any, ...]]) -> list[Notification]:
         made.__class__ = Notification
         notifications.append(made)
     return notifications
-
-
-def of_document(
-    document_id: str,
-    subscription_ids: Iterable[str],
-    notification_ids: Iterable[str],
-    results: Iterable[str | None],
-    hits: Iterable[tuple[Hit, ...]] = repeat(()),
-) -> list[Notification]:
-    """The notifications of filters and transformations for one document."""
-    return from_rows(
-        (document_id, subscription_id, notification_id, result, (), "match", None, (), None, own_hits)
-        for subscription_id, notification_id, result, own_hits in zip(
-            subscription_ids, notification_ids, results, hits, strict=False
-        )
-    )
 
 
 def letters_of(errors: Iterable[_core.Letter], document_id: str | None) -> list[DeadLetter]:

@@ -9,6 +9,9 @@ __all__ = [
     "FIELD_ERRORS_SCHEMA",
     "MATCHES_SCHEMA",
     "NOTIFICATIONS_SCHEMA",
+    "NO_DEAD_LETTERS",
+    "NO_DERIVED",
+    "NO_ERRORS",
 ]
 
 MATCHES_SCHEMA = pa.schema(
@@ -59,3 +62,9 @@ DERIVED_SCHEMA = pa.schema(
     [("document_id", pa.string()), ("payload", pa.large_string()), ("stream", pa.string()), ("timestamp", _MOMENT)]
 )
 """Columns of `PublishTables.derived`."""
+
+NO_ERRORS, NO_DEAD_LETTERS, NO_DERIVED = (
+    pa.table([pa.nulls(0, field.type) for field in schema], schema=schema)
+    for schema in (ERRORS_SCHEMA, DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA)
+)
+"""Tables without rows; `Schema.empty_table` would import pandas. Reports get slices, which `to_pandas` may destroy."""

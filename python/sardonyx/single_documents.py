@@ -78,15 +78,13 @@ class Singles:
             (place,) = (document.named_after and ids.places([document])) or (0,)
             answer = engine.join_one(payload, stream, now_us, names, self._matcher, self._hits, reader, place, timing)
         else:
-            answer = self._index.answer(payload, stream, now_us, names, self._matcher, self._hits, reader, view, 1)
-            if answer[1] and (fixed := self._repairer.payload(payload, name)) != payload:
-                answer = self._index.answer(fixed, stream, now_us, names, self._matcher, self._hits, reader, view, 1)
+            answer = batches.answer(payload, stream, now_us, name, names, reader, view, 1)
         rows, errors, _, rest = answer
         if batches.watch.is_waiting:
             batches.watch.see(payload, stream, has_matched=bool(rows))
 
         if errors or rest or batches.unreturned or not given.document_id.isascii():
-            letters = self._advised(letters_of(errors, name), payload) if errors else []
+            letters = self._repairer.advised_letters(letters_of(errors, name), payload) if errors else []
             letters += unnamed([document] if is_joined else [])
             notifications = from_rows(rows)
             if rest is None:
@@ -146,12 +144,6 @@ class Singles:
             report = replace(report, **parts)
         self._losses.dead_letters(report.dead_letters)
         return report
-
-    def _advised(self, letters: list[DeadLetter], payload: bytes | str) -> list[DeadLetter]:
-        first = letters[0]
-        if first.subscription_id is None and (advice := self._repairer.advice_for(first, payload)):
-            letters[0] = replace(first, message=first.message + advice)
-        return letters
 
     def _with_fields(
         self, report: PublishReport, fields: Fields, answer: _core.Answer, document_id: str | None

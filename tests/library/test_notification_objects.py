@@ -18,7 +18,7 @@ def test_they_are_ordinary_frozen_dataclasses(language, is_single):
     broker = Broker()
     broker.register("s", QUERIES[language], language=language)
     document = Document("d", "<a>1</a>")
-    (made,) = broker.publish(document) if is_single else broker.publish_many([document])
+    (made,) = broker.publish(document) if is_single else broker.publish_many([document, *20 * ["<z/>"]])
     result, documents = {
         "xpath": (None, ()),
         "xquery": ("<b>1</b>", ()),

@@ -1,14 +1,16 @@
 """A sequence of `publish` and `advance` gives what the calls for batches give, and leaves the same state."""
 
+import itertools
 import logging
 import time
 from dataclasses import astuple, replace
 from datetime import UTC, datetime, timedelta
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, Fields
+from sardonyx import Broker, BrokerSettings, Document, Fields, document_batches
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.given_times import TimeForm, with_form
 from sardonyx.inputs.parsed import parsed
@@ -89,6 +91,47 @@ def sorted_rows(table):
     return sorted((row | {"hits": row.get("hits") or []} for row in table.to_pylist()), key=repr)
 
 
+def as_batch(broker, documents):
+    """`publish_many` without its ways for short lists."""
+    with patch.object(document_batches, "_FEW_DOCUMENTS", 0):
+        return broker.publish_many(tuple(documents))
+
+
+@rounds(20, 2_000, few=6)
+@pytest.mark.filterwarnings("ignore::UserWarning")
+def test_short_lists_equal_batches(count, monkeypatch, caplog):
+    caplog.set_level(logging.WARNING, "sardonyx")
+    kinds = set()
+    for seed in range(SEED, SEED + count):
+        random = Random(seed)
+        settings = some_settings(random)
+        short, batched = Broker(settings), Broker(settings)
+        for name in random.sample(["orders", "words", "failing", "copy", "results"], 4):
+            for broker in (short, batched):
+                broker.register(name, SUBSCRIPTIONS[name][0], language=SUBSCRIPTIONS[name][1])
+        for number in range(0, 100, 10):
+            documents = [some_document(random, number + row, START) for row in range(random.randint(1, 6))]
+            # A clock that ticks at each reading hands the rest of a list to a batch after so many documents.
+            monkeypatch.setattr(document_batches, "_FEW_SECONDS", random.randrange(8))
+            caplog.clear()
+            with patch.object(time, "perf_counter", itertools.count().__next__):
+                report = short.publish_many(documents, threads=2)
+            said = sorted(caplog.messages)
+            caplog.clear()
+            assert in_full(report) == in_full(as_batch(batched, documents)), seed
+            assert said == sorted(caplog.messages), seed
+            kinds.update(each.kind for each in (*report.notifications, *report.dead_letters))
+        assert short.repairs == batched.repairs, seed
+    assert kinds >= {"match", "not_well_formed"}
+
+
+def test_a_short_list_has_one_arrival():
+    broker = Broker()
+    broker.register("now", "<at>{string(/a), current-dateTime()}</at>", language="xquery")
+    report = broker.publish_many(5 * ["<a>1</a>"])
+    assert (len(report), len({each.result for each in report})) == (5, 1)
+
+
 @rounds(20, 2_000, few=6)
 @pytest.mark.filterwarnings("ignore::UserWarning")
 def test_single_calls_equal_those_for_batches(count, monkeypatch, caplog):
@@ -132,7 +175,7 @@ def test_single_calls_equal_those_for_batches(count, monkeypatch, caplog):
                 published.append(document := published[-1] if is_repeated else some_document(random, number, now))
                 fields = random.choice([None, FIELDS])
                 report, said = outcome(single.publish, document, fields=fields)
-                expected, expected_words = outcome(batched.publish_many, [document])
+                expected, expected_words = outcome(as_batch, batched, [document])
                 assert said == expected_words, seed
                 if expected is not None and fields is not None:
                     read = reader.match_batch([document], fields=fields)

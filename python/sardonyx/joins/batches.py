@@ -15,7 +15,13 @@ from sardonyx.joins.output import JOIN_ERRORS, JoinOutput
 from sardonyx.joins.reception import Arrived
 from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.report_schemas import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA
+from sardonyx.report_schemas import (
+    DEAD_LETTERS_SCHEMA,
+    DERIVED_SCHEMA,
+    NO_DEAD_LETTERS,
+    NO_DERIVED,
+    NOTIFICATIONS_SCHEMA,
+)
 from sardonyx.reports import PublishReport, PublishTables
 from sardonyx.system.arrays import array_of, scalar_of
 
@@ -121,10 +127,10 @@ def as_tables(report: PublishReport, has_hits: bool) -> PublishTables:
     """A report of Python objects as Arrow tables."""
     return PublishTables(
         _table_of(report.notifications, with_hits(NOTIFICATIONS_SCHEMA, has_hits)),
-        _table_of(report.dead_letters, DEAD_LETTERS_SCHEMA),
+        _table_of(report.dead_letters, DEAD_LETTERS_SCHEMA) if report.dead_letters else NO_DEAD_LETTERS.slice(),
         report.documents,
         report.repetitions,
-        _table_of(report.derived, DERIVED_SCHEMA),
+        _table_of(report.derived, DERIVED_SCHEMA) if report.derived else NO_DERIVED.slice(),
     )
 
 

@@ -130,6 +130,13 @@ class Repairer:
         """The `advice` for an error of a whole document, or empty."""
         return advice(payload) if not self.is_on and error.kind in _FAULTS and is_repairable(error.message) else ""
 
+    def advised_letters(self, letters: list[DeadLetter], payload: bytes | str) -> list[DeadLetter]:
+        """The dead letters of one document, of which there must be some, with the `advice`."""
+        first = letters[0]
+        if first.subscription_id is None and (text := self.advice_for(first, payload)):
+            return [replace(first, message=first.message + text), *letters[1:]]
+        return letters
+
     def advised(self, tables: Sequence[Any], *columns: pa.Array | None) -> Sequence[Any]:
         """The core's results, with the `advice` in their errors. Each payload is in one of the `columns`."""
         found, errors, *others = tables
