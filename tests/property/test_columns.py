@@ -51,12 +51,13 @@ def _document(pick: random.Random) -> str:
 
 
 @pytest.mark.parametrize(
-    ("spelling", "counter"), [("{} or /absent", "columnar_rows"), ("{}", "part_group_members_bytes")]
+    ("spelling", "counter"),
+    [("number(boolean({})) > count(/absent)", "columnar_rows"), ("{}", "part_group_members_bytes")],
 )
 def test_columns_judge_as_the_exact_evaluator(spelling: str, counter: str) -> None:
     """One anchor and several, with and without zones, in one segment and in two.
 
-    Groups take the plain conjunctions. With an alternative, the same conditions go to the columns of their signatures.
+    Groups take the plain conjunctions. Inside a computation, the same conditions go to the columns of their signatures.
     """
     matched = {1: 0, 2: 0}
     for round_ in range(PROFILE.costly_populations):

@@ -87,8 +87,8 @@ class Oracle:
         return self._counted(self.broker.publish_many(by_digest(documents), together=True), given, with_filters)
 
     def advance(self, time_us, stream_sets=None):
-        advance = partial(self.broker.joins.advance, stream_sets=stream_sets)
-        with patch.object(self.broker.joins, "advance", lambda *times_us, stream_sets: advance(*times_us)):
+        advance = partial(self.broker.joins.advance_objects, stream_sets=stream_sets)
+        with patch.object(self.broker.joins, "advance_objects", lambda time_us, now_us, _: advance(time_us, now_us)):
             return self._counted(self.broker.advance(from_microseconds(time_us)), (), True)
 
     def _counted(self, report, given, with_filters):

@@ -162,7 +162,9 @@ impl SegmentBuilder {
             _ => is_guard(atom),
         };
         let circuit = |join: Option<&StructuralJoin>| {
-            worthwhile_circuit(&pattern, join, || Circuit::new(&query, &constants, &is_operand))
+            worthwhile_circuit(&pattern, join, pattern.has_alternatives || signature.is_alternative, || {
+                Circuit::new(&query, &constants, &is_operand)
+            })
         };
         let mut offered = access_predicates(&pattern);
         let useful = offered.iter().enumerate().filter(|(_, access)| access.atoms.iter().all(|atom| is_useful(atom)));
@@ -308,11 +310,12 @@ fn is_search(atom: &Atom) -> bool {
 fn worthwhile_circuit(
     pattern: &Pattern,
     join: Option<&StructuralJoin>,
+    has_alternatives: bool,
     build_circuit: impl FnOnce() -> Circuit,
 ) -> Option<Box<Circuit>> {
     let is_left_open = match join {
         Some(join) => join.exclusions.iter().any(|exclusion| !exclusion.context.is_unique()),
-        None => pattern.has_alternatives || pattern.first().atoms().any(is_search),
+        None => has_alternatives || pattern.first().atoms().any(is_search),
     };
     let searches = |part: &Circuit| matches!(part, Circuit::Leaf(atom, _) if is_search(atom));
     // An excluded word rules out no row. If every row must then be evaluated anyway, columnar evaluation is faster.

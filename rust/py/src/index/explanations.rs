@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Locator, Source};
 use sardonyx_index::matcher::Inverted;
-use sardonyx_index::{CircuitMode, Filter, Snapshot};
+use sardonyx_index::{CircuitMode, Filter, Segment, Snapshot};
 use sardonyx_query::describe::clauses::{Clause, explain_clauses};
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::alternatives::shown;
@@ -118,7 +118,7 @@ fn explain_filter(
     let segment = &snapshot.segments[number].segment;
     let filter = segment.view().filter(subscription);
     let query = filter.query();
-    let Filter { signature, constants, .. } = &filter;
+    let Filter { constants, .. } = &filter;
     let symbols = DocumentSymbols::new(document, segment.symbols());
     let cost_limit = inverted.settings().cost_limit;
     let mut evaluator = Evaluator::new(document, &symbols, cost_limit);
@@ -133,16 +133,7 @@ fn explain_filter(
         matched: held && stream_matched,
         query: query_text(query, constants, segment.symbols(), Some(&prefixes)),
         access: access.into_iter().map(|text| with_prefixes(text, &prefixes)).collect(),
-        evaluation: match (signature.is_grouped, segment.circuit_mode(signature)) {
-            _ if signature.is_split => Some("split into alternatives, each of which is found and decided separately"),
-            (true, _) if signature.has_inexact_members => {
-                Some("evaluated only if it passes the conditions that it shares with others")
-            }
-            (true, _) => Some("decided condition by condition, together with other filters"),
-            (_, Some(CircuitMode::Decides)) => Some("decided by where the index finds its conditions"),
-            (_, Some(CircuitMode::Evaluates)) => Some("evaluated only where the index finds its conditions"),
-            (_, None) => None,
-        },
+        evaluation: evaluation(segment, subscription),
         candidate: segment
             .indexed_rows(subscription)
             .iter()
@@ -156,6 +147,23 @@ fn explain_filter(
             })
             .collect(),
     })
+}
+
+/// How the candidates of a subscription are decided, unless that is the usual way.
+fn evaluation(segment: &Segment, subscription: u32) -> Option<&'static str> {
+    let mut ways = segment.indexed_rows(subscription).into_iter().map(|(signature, _)| {
+        match (signature.is_grouped, segment.circuit_mode(&signature)) {
+            (true, _) if signature.has_inexact_members => {
+                Some("evaluated only if it passes the conditions that it shares with others")
+            }
+            (true, _) => Some("decided condition by condition, together with other filters"),
+            (_, Some(CircuitMode::Decides)) => Some("decided by where the index finds its conditions"),
+            (_, Some(CircuitMode::Evaluates)) => Some("evaluated only where the index finds its conditions"),
+            (_, None) => None,
+        }
+    });
+    let first = ways.next()?;
+    if ways.all(|way| way == first) { first } else { Some("decided separately for each alternative") }
 }
 
 /// What the index looks a filter up by names namespaces in full, as many subscriptions may share it.
