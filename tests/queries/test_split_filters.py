@@ -148,4 +148,4 @@ def test_a_loop_over_a_union_of_names_is_a_plan_in_document_order(sequence):
     broker.register("1", f"for $x in {sequence} where $x/@k = '1' return string($x)", language="xquery")
     document = "<r><a k='1'>u</a><c k='1'>v</c><b k='1'>w</b><a>x</a></r>"
     assert broker.transform(document) == {"0": "1u 2w 3x", "1": "u w"}
-    assert "by the evaluator" not in str(broker.explain("1", document))
+    assert "no operator for it" not in str(broker.explain("1", document))

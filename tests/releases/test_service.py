@@ -129,8 +129,8 @@ def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeyp
         move(tenants, tmp_path / (data := "data"), request)
     found = tenants.resume(tmp_path / data, tmp_path / "secrets.json")
     expected = json.loads((FIXTURES / release / "tenants" / "expected.json").read_text())
-    for old in expected["tenants"]:  # the memory of the same tuples depends on their layout
-        old["usage"]["join_state_bytes"] = pytest.approx(old["usage"]["join_state_bytes"], rel=0.05)
+    for old in expected["tenants"]:  # new tuples keep only the nodes that their results read
+        old["usage"]["join_state_bytes"] = pytest.approx(0.95 * old["usage"]["join_state_bytes"], rel=0.05)
         if "join_window_seconds" not in old["quotas"]:  # the default is now longer, for the rule on unpaid invoices
             old["effective_quotas"]["join_window_seconds"] = 90 * 86_400
     assert_continued(found, expected, data == "restored", varying=("match_count", "url"))
