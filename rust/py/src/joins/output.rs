@@ -39,7 +39,7 @@ pub(crate) fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result
 }
 
 /// For errors that end with the refusals and failures of an outcome: the document ids of their timers.
-fn timer_documents<'o>(outcome: &'o Outcome, errors: usize) -> impl Iterator<Item = Option<&'o str>> {
+fn timer_documents(outcome: &Outcome, errors: usize) -> impl Iterator<Item = Option<&str>> {
     let others = std::iter::repeat_n(None, errors - outcome.refused.len() - outcome.failures.len());
     let of_refusals = outcome.refused.iter().map(|refused| refused.document_id.as_deref());
     let of_failures = outcome.failures.iter().map(|failure| failure.document_id.as_deref());
