@@ -36,13 +36,13 @@ def run(code: str, *arguments: object) -> str:
     start = """
         import sys
         from pathlib import Path
-        from sardonyx import Broker
+        from sardonyx import Broker, BrokerSettings, broker_files
 
         def kilobytes(name):
             lines = Path("/proc/self/status").read_text().splitlines()
             return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
 
-        small = Broker()
+        small = Broker(BrokerSettings())
         small.register("a", "/a")
         assert small.match("<a/>") == ["a"]
     """

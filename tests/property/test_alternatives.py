@@ -1,7 +1,6 @@
 """Nested conditions, which the index splits into alternatives, against the naive matcher."""
 
 from datetime import UTC, datetime
-from itertools import batched
 from pathlib import Path
 
 import pyarrow as pa
@@ -96,11 +95,9 @@ def test_targets_are_those_of_the_naive_matcher(count: int) -> None:
 
 
 @rounds(3, 200)
-def test_transformations_give_the_results_and_errors_that_they_give_unsplit(count: int) -> None:
-    """The index splits nothing in a population as small as those of the reference."""
-
-    def outcomes(queries: dict[str, str], payloads: list[str]) -> tuple[set[tuple], set[tuple]]:
-        broker = Broker()
+def test_transformations_give_the_results_and_errors_of_the_naive_strategy(count: int) -> None:
+    def outcomes(queries: dict[str, str], payloads: list[str], strategy: str) -> tuple[set[tuple], set[tuple]]:
+        broker = Broker(BrokerSettings(strategy=strategy))
         assert not broker.register_many((name, query, "xquery") for name, query in queries.items()).refused
         done = broker.match_batch(payloads)
         results = done.matches.select(["document", "subscription_id", "result"]).to_pylist()
@@ -111,10 +108,8 @@ def test_transformations_give_the_results_and_errors_that_they_give_unsplit(coun
         pick = RandomPick(SEED * 1_000_003 + seed)
         queries = {str(at): f"for $f in {nested_rules.path(pick)} return <f>{{$f/@id}}</f>" for at in range(60)}
         payloads = [nested_rules.document(pick) for _ in range(10)]
-        results, errors = outcomes(queries, payloads)
-        references = [outcomes(dict(few), payloads) for few in batched(queries.items(), 2, strict=True)]
-        assert results and results == set().union(*(own for own, _ in references))
-        assert errors == set().union(*(own for _, own in references))
+        results, errors = outcomes(queries, payloads, "shared")
+        assert results and (results, errors) == outcomes(queries, payloads, "naive")
 
 
 @rounds(5, 200)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 __all__ = ["for_workers"]
 
 _DEFAULT_PYTHON = "python3"
-_PROBE = "import sys, sardonyx.broker; print(sardonyx.__version__, sys.version_info[:2])"
+_PROBE = "import sys, sardonyx.broker, sardonyx.settings, pyarrow; print(sardonyx.__version__, sys.version_info[:2])"
 _PROBE_TIMEOUT_S = 60
 _CHECKED: WeakSet[SparkContext] = WeakSet()
 _LOG = logging.getLogger("sardonyx")
@@ -78,7 +78,10 @@ def _fault_finder() -> Callable[[], str | None]:
 
     def find_fault() -> str | None:
         try:
-            import sardonyx.broker  # the package alone would not import its dependencies
+            import pyarrow  # noqa: F401
+
+            import sardonyx.broker  # the package alone would not load its core
+            import sardonyx.settings  # nor pydantic
         except ImportError as error:
             found = f"cannot import Sardonyx ({error})"
         else:

@@ -21,12 +21,14 @@ const SIGNATURES_PER_TASK: usize = 1024;
 const SIGNATURES_PER_ROUND: usize = 16 * SIGNATURES_PER_TASK;
 /// A look-up that selects at most this many of a segment's rows is rare: verifying those costs less than further rows.
 const FEW_CANDIDATES: f64 = 8.0;
+const MAX_RARE_SHARE: f64 = 0.5;
 
 impl SegmentBuilder {
     /// Adds the rows and entries of all alternatives, and marks the signatures that they replace in the index.
     pub(super) fn split_alternatives(&mut self, by_signature: &SignatureRows, selectivities: &Selectivities) {
         let written_count = self.signatures.len();
-        let rare_share = FEW_CANDIDATES / self.rows.len() as f64;
+        // A filter without such a look-up is split in a small segment too, so that warnings find its forms in all segments.
+        let rare_share = (FEW_CANDIDATES / self.rows.len() as f64).min(MAX_RARE_SHARE);
         // For each written row, a range of `alternative_rows`.
         let mut parts: Vec<Range<u32>> = Vec::new();
         let mut alternative_rows: Vec<u32> = Vec::new();

@@ -204,8 +204,11 @@ impl Splitter<'_> {
 
     /// Whether the operands of an `or` are one look-up with several constants, which groups and postings keep in one row.
     fn is_list(&mut self, operands: &[ExprId]) -> bool {
-        let mut look_up =
-            |operand: &ExprId| self.single_test(*operand).and_then(|slot| self.estimates[slot as usize].look_up);
+        let mut look_up = |operand: &ExprId| {
+            // The constant in `param[@name = ?] = ?` that names the field is no further condition.
+            let slot = self.tested_slot(*operand).or_else(|| self.single_test(*operand))?;
+            self.estimates[slot as usize].look_up
+        };
         let first = look_up(&operands[0]);
         first.is_some() && operands[1..].iter().all(|operand| look_up(operand) == first)
     }
