@@ -442,11 +442,19 @@ class Batches:
         return len(documents)
 
     def answer(
-        self, payload: bytes | str, stream: str | None, arrival_us: int | None, name: str | None, names: _core.Names,
-        reader: _core.FieldReader | None, view: _core.View, shares: int,
-    ) -> _core.Answer:  # fmt: skip
+        self,
+        payload: bytes | str,
+        stream: str | None,
+        arrival_us: int | None,
+        name: str | None,
+        names: _core.Names,
+        reader: _core.FieldReader | None,
+        view: _core.View,
+        shares: int,
+    ) -> _core.Answer:
         """`Index.answer` for one document, which is repaired if it must be and may be."""
-        matcher, hits = self._matcher, self._settings.hits
+        matcher = self._matcher
+        hits = self._settings.hits
         answer = self._index.answer(payload, stream, arrival_us, names, matcher, hits, reader, view, shares)
         if answer[1] and (fixed := self._repairer.payload(payload, name)) != payload:
             return self._index.answer(fixed, stream, arrival_us, names, matcher, hits, reader, view, shares)
@@ -476,7 +484,8 @@ class Batches:
         found = BatchTables(ids, self._settings.hits)
         is_one_unit = together and table.num_rows > 0 and self.joins(self._index.view())
         for rows in [table] if is_one_unit else _slices(table):
-            view, arrived = self._index.view(), self.reception.receive_table(rows)
+            view = self._index.view()
+            arrived = self.reception.receive_table(rows)
             if self.joins(view):
                 arrived = self.clock.checked(arrived)
                 repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads), arrived.trees)

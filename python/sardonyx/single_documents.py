@@ -40,9 +40,16 @@ class Singles:
     """Publishes single documents and advances time for one `Broker`. Thread-safe."""
 
     def __init__(
-        self, batches: Batches, engine: JoinEngine, repairer: Repairer, matcher: MatcherName, has_hits: bool,
-        losses: LossLog, file_times: FileTimes, fields: BrokerFields,
-    ) -> None:  # fmt: skip
+        self,
+        batches: Batches,
+        engine: JoinEngine,
+        repairer: Repairer,
+        matcher: MatcherName,
+        has_hits: bool,
+        losses: LossLog,
+        file_times: FileTimes,
+        fields: BrokerFields,
+    ) -> None:
         self._batches = batches
         self._engine = engine
         self._index = engine.index
@@ -55,7 +62,9 @@ class Singles:
 
     def publish(self, given: Document, ids: NotificationIds, fields: Fields | None) -> PublishReport:
         """As `Broker.publish`."""
-        batches, engine, document = self._batches, self._engine, given
+        batches = self._batches
+        engine = self._engine
+        document = given
         is_joined = engine.has_joined or batches.joins(view := self._index.view())
         if is_joined:
             if engine.rebuilt:

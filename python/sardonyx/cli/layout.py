@@ -50,7 +50,8 @@ class Layout:
         lengths = [_lengths(list(map(itemgetter(0), column))) for column in columns]
         widths = _shared([max(*own, 1) for own in lengths], self._width - 3 * len(columns) - 1)
         head, *body = zip(*map(self._cells, columns, lengths, widths, strict=True), strict=True)
-        box, outer = self._box, [width + 2 for width in widths]
+        box = self._box
+        outer = [width + 2 for width in widths]
         self._lines.append(self._styled(box.get_top(outer), "dim"))
         self._add_rows([head], widths, box.head_left, box.head_vertical, box.head_right)
         self._lines.append(self._styled(box.get_row(outer, "head"), "dim"))
@@ -73,7 +74,8 @@ class Layout:
 
     def add_spans(self, indent: int, *spans: Span) -> None:
         """As `add_line`, for a text with several styles."""
-        whole, room = "".join([text for text, _ in spans]), max(self._width - indent, _NARROWEST)
+        whole = "".join([text for text, _ in spans])
+        room = max(self._width - indent, _NARROWEST)
         end = 0
         for line in (whole,) if _length(whole) <= room else self._folded(whole, room):
             start = whole.index(line, end)
@@ -95,7 +97,8 @@ class Layout:
 
     def _add_rows(self, rows: Sequence[Sequence[str]], widths: Sequence[int], *borders: str) -> None:
         left, between, right = (self._styled(border, "dim") for border in borders)
-        separator, blanks = f" {between} ", [" " * width for width in widths]
+        separator = f" {between} "
+        blanks = [" " * width for width in widths]
         for cells in rows:
             if "\n" not in (inner := separator.join(cells)):
                 self._lines.append(f"{left} {inner} {right}")

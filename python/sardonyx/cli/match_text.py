@@ -106,9 +106,11 @@ class ResultTable(_Text):
         self._print_from(_TABLE_ROWS)
 
     def _show(self, matched: Matched) -> None:
-        found, no_result = matched.by_row(only_results=self._only_results), [("", "")] * self._has_results
+        found = matched.by_row(only_results=self._only_results)
+        no_result = [("", "")] * self._has_results
         for row in range(len(matched.batch)) if self._fields else list(found):
-            name, values = (printable(_title(matched, row)), ""), matched.values[row] if self._fields else {}
+            name = (printable(_title(matched, row)), "")
+            values = matched.values[row] if self._fields else {}
             filters = [who for who, text in found[row].items() if text is None]
             if filters or values:
                 ids = printable(", ".join(filters[:_SHOWN_IDS]))

@@ -284,9 +284,17 @@ class JoinEngine:
         return (Joined.of(from_rows(rows), (), (), (), 0), self.index.view()) if rows else None
 
     def join_one(
-        self, payload: bytes | str, stream: str | None, now_us: int | None, names: _core.Names, matcher: MatcherName,
-        hits: bool, fields: _core.FieldReader | None, place: int, timing: Timing,
-    ) -> _core.Answer:  # fmt: skip
+        self,
+        payload: bytes | str,
+        stream: str | None,
+        now_us: int | None,
+        names: _core.Names,
+        matcher: MatcherName,
+        hits: bool,
+        fields: _core.FieldReader | None,
+        place: int,
+        timing: Timing,
+    ) -> _core.Answer:
         """`join` for one document and an engine without `rebuilt` states. Give the answer's `JoinRest` to `objects`."""
         return self._state.publish_one(self.index, payload, stream, now_us, names, matcher, hits, fields, place, timing)
 

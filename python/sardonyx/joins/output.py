@@ -143,9 +143,13 @@ class Joined:
 
     @classmethod
     def of(
-        cls, notifications: Iterable[Notification], derived: Sequence[_core.DerivedRow], arrivals_us: Iterable[int],
-        errors: Iterable[DeadLetter], repetitions: int,
-    ) -> Joined:  # fmt: skip
+        cls,
+        notifications: Iterable[Notification],
+        derived: Sequence[_core.DerivedRow],
+        arrivals_us: Iterable[int],
+        errors: Iterable[DeadLetter],
+        repetitions: int,
+    ) -> Joined:
         """From the core's output. `arrivals_us` has the arrival of each derived document."""
         letters = [each for each in errors if each.kind in JOIN_ERRORS or each.subscription_id is not None]
         if not derived:

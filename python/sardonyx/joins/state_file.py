@@ -35,8 +35,10 @@ _WAITING_BYTES = 32 * 2**20
 """The most memory for the changes between two saves. After more, the state is written whole."""
 _SMALL_BYTES = 256 * 2**10
 """Frames may take as many bytes as the state, or this many."""
-_REPLAY_WORK, _REPLAY_WORK_PER_BYTE = 10**8, 10
-"""The `join_work` that a restore may have to repeat: about a second, and more for a large state."""
+_REPLAY_WORK = 10**8
+"""The `join_work` that a restore may have to repeat, which takes about a second."""
+_REPLAY_WORK_PER_BYTE = 10
+"""The further `join_work` that a restore may repeat for each byte of the state."""
 
 
 class _Written(NamedTuple):

@@ -37,7 +37,8 @@ class StoredBatch:
         The documents share the budget of one, so that no call takes long. If that is too little for any of several,
         it returns None and counts nothing.
         """
-        names, held = self.names, list[tuple[int, Any]]()
+        names = self.names
+        held = list[tuple[int, Any]]()
         search = None if unreadable is None else unreadable.search(names.__getitem__)
         holding = search and search._replace(add=lambda start, findings: held.append((start, findings)))
         view = broker.index.view()

@@ -62,7 +62,8 @@ _DATE_FORMATS = {
     "yyyy-MM": re.compile(f"{_YEAR}-{_MONTH}"),
 }
 _SHOWN_CHARACTERS = 40
-_KNOWN_VALUES, _KNOWN_CHARACTERS = 64, 64
+_KNOWN_VALUES = 64
+_KNOWN_CHARACTERS = 64
 
 
 class TypeGuess:

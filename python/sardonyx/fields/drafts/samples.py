@@ -279,7 +279,8 @@ class Draft:
         return parent.children.get(step)
 
     def _add(self, seen: _Seen, element: ElementTree.Element, depth: int, is_json: bool) -> None:
-        known, children = self._steps, seen.children
+        known = self._steps
+        children = seen.children
         attributes = {}
         for name, value in () if is_json else element.items():  # JSON has attributes only as markers
             if name not in _PARSER_HINTS:

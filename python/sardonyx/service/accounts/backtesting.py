@@ -148,8 +148,11 @@ class _Trial:
         self, queries: Queries, draft: Alone, deadline: float, select: Select | None, is_enough: Callable[[], bool]
     ) -> None:
         """The `deadline` is a `time.thread_time`."""
-        self._queries, self._draft, self._deadline = queries, draft, deadline
-        self._select, self._is_enough = select, is_enough
+        self._queries = queries
+        self._draft = draft
+        self._deadline = deadline
+        self._select = select
+        self._is_enough = is_enough
         self._unreadable = UnreadableTally(draft.index)
         self._tried: list[datetime] = []
         """The arrival of each document."""
@@ -166,7 +169,8 @@ class _Trial:
         batch = StoredBatch(rows, partial(history.payload_of, self._queries.store), self._queries.scope.shown)
         if (found := self._draft.match_stored(batch, self._unreadable)) is None:
             return all(self.add([row]) for row in rows)
-        failures, select = {letter.document_id: letter.message for letter in reversed(found.letters)}, self._select
+        failures = {letter.document_id: letter.message for letter in reversed(found.letters)}
+        select = self._select
         for at, (name, arrival) in enumerate(zip(batch.names, batch.arrivals, strict=True)):
             if select is not None and at and self._is_late():
                 return False
