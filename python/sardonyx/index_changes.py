@@ -22,9 +22,9 @@ from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
-from sardonyx.system.arrays import array_of
+from sardonyx.system.arrays import array_of, packed
 
-__all__ = ["IndexChanges", "load_changed", "packed", "register_stored"]
+__all__ = ["IndexChanges", "load_changed", "register_stored"]
 
 _LARGEST_QUERIES = {"query_bytes": 2**31 - 1, "query_depth": 1000, "query_parts": 2**31 - 1}
 """Changed subscriptions, like the subscriptions of their base, were accepted before, perhaps under other limits."""
@@ -94,12 +94,3 @@ def load_changed(base: str, changes: IndexChanges, limits: Limits) -> _core.Inde
     if refused := register_stored(broker, [changes.registered]):
         raise IndexFormatError(f"the changes of {base} cannot be loaded: {refused[0]}")
     return broker.index
-
-
-def packed(rows: pa.Table, compression: str = "lz4") -> bytes:
-    """A table as a compressed Arrow stream."""
-    sink = pa.BufferOutputStream()
-    options = pa.ipc.IpcWriteOptions(compression=compression, use_threads=False)
-    with pa.ipc.new_stream(sink, rows.schema, options=options) as writer:
-        writer.write_table(rows)
-    return bytes(sink.getvalue())

@@ -1,4 +1,4 @@
-"""Arrow arrays and scalars from plain values, without the import of pandas.
+"""Arrow arrays and scalars from plain values, without the import of pandas, and Arrow streams from rows.
 
 `pa.array` and `pa.scalar` import pandas if it is installed, only to ask whether their argument is of its types. That
 takes longer than all the rest of a program's start. A function of `pyarrow.compute` calls them for each Python value
@@ -15,7 +15,7 @@ from typing import Any
 
 lazy import pyarrow as pa
 
-__all__ = ["ArrowArray", "ArrowTable", "array_of", "scalar_of"]
+__all__ = ["ArrowArray", "ArrowTable", "array_of", "packed", "scalar_of"]
 
 type ArrowArray = pa.Array
 type ArrowTable = pa.Table
@@ -63,3 +63,12 @@ def _from_buffers(values: Sequence[Any], kind: pa.DataType) -> pa.Array:
         return pa.array(values, kind)  # PyArrow makes several chunks
     offsets = array("q" if is_large else "i", accumulate(map(len, filled), initial=0))
     return pa.Array.from_buffers(kind, len(values), [validity, pa.py_buffer(offsets), pa.py_buffer(content)])
+
+
+def packed(rows: pa.Table | pa.RecordBatch, compression: str | None = "lz4") -> bytes:
+    """Rows as an Arrow stream."""
+    sink = pa.BufferOutputStream()
+    options = pa.ipc.IpcWriteOptions(compression=compression, use_threads=False)
+    with pa.ipc.new_stream(sink, rows.schema, options=options) as writer:
+        writer.write(rows)
+    return bytes(sink.getvalue())

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -20,8 +21,10 @@ from tests.service.pipelines.services import KEY, Services, streams
 def test_only_a_repeat_under_other_settings_is_reported(
     spark, store_database, tmp_path, monkeypatch, is_lost, record, replays
 ):
+    # Spark tells its Python workers the folders of the block manager.
+    folders = spark.sparkContext.parallelize([0], 1).map(lambda _: os.environ["SPARK_LOCAL_DIRS"]).first().split(",")
+
     def shuffle_files():
-        folders = spark._jvm.org.apache.spark.SparkEnv.get().blockManager().diskBlockManager().localDirsString()
         return {file for folder in folders for file in Path(folder).rglob("shuffle_*")}
 
     def run_after_a_restart(task, rows, run_on=RowTask.run_on):

@@ -10,7 +10,7 @@ from typing import Self
 import numpy as np
 import pyarrow as pa
 
-from sardonyx.index_changes import packed
+from sardonyx.system.arrays import packed
 from sardonyx.system.storage import Folder
 
 __all__ = ["BaseRows"]

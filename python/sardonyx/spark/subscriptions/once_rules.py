@@ -22,7 +22,7 @@ from sardonyx.errors import GenerationError, InvalidFieldError
 from sardonyx.profiles.articles import suppresses_copies
 from sardonyx.subscriptions.key_paths import ONCE_FIELDS, KeyPath, check_once_per, window_ms_of
 from sardonyx.subscriptions.tabular import SubscriptionBatch, fields_of, refusing
-lazy from sardonyx.index_changes import packed
+from sardonyx.system.arrays import packed
 
 if TYPE_CHECKING:
     from sardonyx.broker import Broker

@@ -39,6 +39,7 @@ from sardonyx.spark.joins.waiting import trial_advances, waiting_in_bucket
 from sardonyx.spark.schemas import JOINED_IN_FULL
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
+from sardonyx.system.arrays import packed
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
@@ -151,7 +152,7 @@ class BucketTask:
                     parcel.extend(more)
                 yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
             for rows in filter(len, failures):
-                yield _batch([(SERIAL, UNIQUE, _packed(_marked(error_rows(documents["document_id"], rows))))])
+                yield _batch([(SERIAL, UNIQUE, packed(_marked(error_rows(documents["document_id"], rows)), None))])
         for parcel in pending.values():
             parcel.extend(b"".join(entry for _, entry in extremes.values()))
         yield from flush(1)
@@ -163,7 +164,7 @@ class BucketTask:
     def join(self, label: int, packets: Iterable[Packet], state: BucketState) -> Iterator[Packet]:
         """Stage 2 of a stream: the `outputs` of one bucket, as packets."""
         for kind, output in self.outputs(label, packets, state):
-            yield label, kind, json.dumps(output).encode() if isinstance(output, dict) else _packed(output)
+            yield label, kind, json.dumps(output).encode() if isinstance(output, dict) else packed(output, None)
 
     def outputs(self, label: int, packets: Iterable[Packet], state: BucketState | None) -> Iterator[_Output]:
         """Join all packets of one bucket, with the `state` of a stream."""
@@ -332,13 +333,6 @@ def _gather(packets: Iterable[Packet]) -> Generator[_Output, None, tuple[pa.Arra
             return byte_array(b"".join(parcels)), has_tick
         file.flush()
         return byte_array(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)), has_tick
-
-
-def _packed(rows: pa.RecordBatch) -> bytes:
-    sink = pa.BufferOutputStream()
-    with pa.ipc.new_stream(sink, rows.schema) as writer:
-        writer.write_batch(rows)
-    return bytes(sink.getvalue())
 
 
 def _batch(packets: Sequence[Packet]) -> pa.RecordBatch:
