@@ -136,7 +136,7 @@ class LossLog:
         """Log the errors of a `MatchReport`, and the errors of its fields."""
 
         def letter(errors: pa.Table, row: int) -> DeadLetter:
-            (one,) = replace(report, errors=errors[row : row + 1], field_errors=None).dead_letters(report.document_ids)
+            (one,) = replace(report, errors=errors[row : row + 1], field_errors=None).dead_letters()
             return one
 
         if report.errors.num_rows and self._untold:

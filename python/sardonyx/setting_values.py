@@ -330,9 +330,6 @@ class BrokerValues(Values):
     threads: Whole | None = _count(
         None, "threads", "Threads of one `match_batch`. None: one for each available CPU.", most=1024
     )
-    node_limit: Whole = _count(
-        1000, "nodes", "How many nodes `match(nodes=True)` reports for one subscription.", most=10_000_000
-    )
     hits: bool = _setting(False, "Whether matches and notifications list the terms that searches have found.")
     register_rows: Whole = _count(
         250_000,

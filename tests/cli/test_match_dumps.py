@@ -94,6 +94,7 @@ def test_the_table_has_a_row_for_each_parsed_record():
     assert rows[0] == {
         "document_id": 'dümp "\\udcff.xml#0',
         "subscription_ids": ['Zürich "\\', "copy", "z"],
+        "subscription_results": [{"subscription_id": "copy", "result": '<a b="ä"><total>0.0</total></a>'}],
         "n": 0,
         "total": 0.0,
         "all": ["0.0"],

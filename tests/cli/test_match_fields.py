@@ -199,4 +199,33 @@ def test_the_command_says_how_its_table_differs_from_the_notifications() -> None
     assert match("-q", "/x", "-o", "all.csv", "x.xml").stderr == ""
     said = match("-q", "/x", "--language", "xquery", "-o", "some.csv", "x.xml", "in/a.xml").stderr
     assert "some.csv also has 1 row without a match" in said
-    assert "some.csv lacks the results" in said
+    assert "warning" not in said
+
+
+@pytest.mark.parametrize("name", ["out.parquet", "out.jsonl", "out.csv"])
+def test_the_table_has_the_results_of_transformations_and_joins(name: str) -> None:
+    Path("1.xml").write_text("<order at='2026-05-01T10:00:00Z' n='1'><name>Pen</name></order>")
+    Path("2.xml").write_text("<order at='2026-05-01T11:00:00Z' n='2'><name>Pen</name></order>")
+    queries = {
+        "names": ("<r>{/order[@n = 1]/name}</r>", "xquery"),
+        "again": ("/order[name->a] FOLLOWED BY{a = b, 1 d} /order[name->b]", "xscl"),
+        "unpaid": ("/order[@n = 1][name->a] NOT FOLLOWED BY{a = b, 1 min} /payment[name->b]", "xscl"),
+    }
+    rows = [{"id": who, "query": query, "language": language} for who, (query, language) in queries.items()]
+    Path("s.json").write_text(json.dumps(rows))
+    result = match("-s", "s.json", "--timestamp", "/*/@at", "-f", "n=/*/@n", "--json", "-o", name, "1.xml", "2.xml")
+    printed = [line for line in map(json.loads, result.stdout.splitlines()) if "result" in line]
+    assert sorted(line["subscription_id"] for line in printed) == ["again", "names", "unpaid"]
+    if name == "out.parquet":
+        table = parquet.read_table(name).to_pylist()
+    elif name == "out.jsonl":
+        table = list(map(json.loads, Path(name).read_text().splitlines()))
+    else:
+        table = list(csv.DictReader(Path(name).read_text("utf-8-sig").splitlines()))
+        table = [row | {"subscription_results": json.loads(row["subscription_results"])} for row in table]
+    written = [each | {"document_id": row["document_id"]} for row in table for each in row["subscription_results"]]
+    keys = ("document_id", "subscription_id", "result", "documents")
+    assert [list(map(each.get, keys)) for each in written] == [list(map(line.get, keys)) for line in printed]
+    assert [row["n"] or None for row in table] == ["1", "2", None, None]
+    (absence,) = (each for each in written if each["kind"] == "absence")
+    assert datetime.fromisoformat(str(absence["due"])) == datetime(2026, 5, 1, 10, 1, tzinfo=UTC)

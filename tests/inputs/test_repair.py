@@ -86,13 +86,32 @@ def test_no_repair_guesses_at_structure_or_at_missing_data():
     letters = broker.match_batch(payloads).dead_letters()
     assert (len(letters), broker.repairs) == (len(payloads), {})
     strict = Broker().match_batch(payloads).dead_letters()
-    assert letters == [replace(letter, message=letter.message.removesuffix(POSSIBLE_REPAIR)) for letter in strict]
+    faults = [replace(letter, message=letter.message.partition("; after the repair")[0]) for letter in letters]
+    assert faults == [replace(letter, message=letter.message.removesuffix(POSSIBLE_REPAIR)) for letter in strict]
+
+
+@pytest.mark.parametrize("settings", [ON, BrokerSettings()], ids=["on", "off"])
+def test_the_error_names_the_entity_that_no_repair_knows(settings):
+    payload = b"<!DOCTYPE v SYSTEM 'v.dtd' [<!ENTITY own '1'>]><v>&minus;&own;<!-- &old; -->&agr;</v>"
+    broker = Broker(settings)
+    with pytest.raises(DocumentError) as raised:
+        broker.match(payload)
+    (in_batch,) = broker.match_batch([payload, b"<v>&</v>"]).dead_letters()[:1]
+    for message in (raised.value.message, in_batch.message, broker.publish(payload).dead_letters[0].message):
+        assert (message.count("'&agr;'"), "&old;" in message, "limits.repair" in message) == (1, False, False)
+
+
+def test_a_failed_repair_names_the_fault_that_remains():
+    (letter,) = Broker(ON).match_batch([b"<v>Q&A<b></v>"]).dead_letters()
+    (structural,) = Broker().match_batch([b"<v>Q&amp;A<b></v>"]).dead_letters()
+    assert letter.message.endswith(f"; after the repair of this fault: {structural.message}")
 
 
 def test_the_setting_is_named_without_a_trial_and_only_for_faults_of_characters(monkeypatch):
     monkeypatch.delattr(document_repair, "repair_document")
     named = [b"<v>&</v>", b"<v>]]></v>", b" <?xml version='1.0'?><v/>"]
     others = [b"<v>" + b"1" * 300_000, b"<v><b></v>", b"\x89PNG", b"<!DOCTYPE v SYSTEM 'v.dtd'><v>&chapter;</v>"]
+    others += [b"<?xml version='1.0'?><v/>" * 2, b"<v><?xml version='1.0'?></v>", b"<!-- --><?xml version='1.0'?><v/>"]
     letters = Broker().match_batch(named + others).dead_letters()
     assert [POSSIBLE_REPAIR in letter.message for letter in letters] == [True] * len(named) + [False] * len(others)
 

@@ -208,12 +208,6 @@ def test_match_gives_nodes(broker: Broker) -> None:
     assert found[2].nodes == ()
 
 
-def test_node_limit() -> None:
-    broker = Broker(BrokerSettings(node_limit=3))
-    broker.register("b", "//b")
-    assert len(broker.match("<a>" + "<b/>" * 10 + "</a>", nodes=True)[0].nodes) == 3
-
-
 DOCUMENTS = [b"<a/>", b"<a>", b"<c><b/></c>", b"<c/>"]
 BATCHES: dict[str, Any] = {
     "bytes": DOCUMENTS,

@@ -237,11 +237,10 @@ def test_threads_log_one_message_together(said):
     assert len(said()) == 1
 
 
-def test_a_dead_letter_of_match_batch_keeps_its_row_and_gives_the_id():
+def test_a_dead_letter_of_match_batch_has_the_id_or_else_the_row():
     report = Broker().match_batch(["<a/>", Document("orders/7.xml", "<a>"), "<b>"])
-    assert [(each.document_id, each.source) for each in report.dead_letters()] == [("1", "orders/7.xml"), ("2", None)]
-    assert str(report.dead_letters()[0]).startswith("orders/7.xml: ")
-    assert [each.document_id for each in report.dead_letters(report.document_ids)] == ["orders/7.xml", "2"]
+    assert [each.document_id for each in report.dead_letters(["a", "b", "c"])] == ["b", "c"]
+    assert [each.document_id for each in report.dead_letters()] == ["orders/7.xml", "2"]
 
 
 def test_a_store_and_its_matchers_log_each_loss_once(said, tmp_path):

@@ -1,5 +1,6 @@
 """What a `Broker` leaves out of an answer or a restored state is reported."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,7 @@ from click.testing import CliRunner
 
 from sardonyx import Broker, BrokerSettings, Document, Limits
 from sardonyx.cli import main
+from sardonyx.errors import CostLimitError
 
 JOIN = "/a->a[@k->x] FOLLOWED BY{x = y, 1 h} /b->b[@k->y]"
 
@@ -35,23 +37,20 @@ def test_groups_keep_the_lists_of_an_empty_inner_loop() -> None:
     assert groups == {"t": [[[], [], [], ["<d/>"]], [["<a/>"], ["<b/>"], ["<c/>"], ["<d/>"]]]}
 
 
-def test_nodes_beyond_the_limit_are_counted() -> None:
-    broker, limited = Broker(), Broker(BrokerSettings(node_limit=2))
-    for each in (broker, limited):
-        each.register("all", "//i")
-    assert broker.match(f"<d>{'<i/>' * 1000}</d>", nodes=True)[0].omitted == 0
-    with pytest.warns(UserWarning, match="'all' selects more than the 1,000 nodes given"):
-        (result,) = broker.match(f"<d>{'<i/>' * 1003}</d>", nodes=True)
-    assert (len(result.nodes), result.omitted) == (1000, 3)
-    assert limited.match(f"<d>{'<i/>' * 7}</d>", nodes=True)[0].omitted == 5
+def test_only_output_bytes_bounds_the_nodes() -> None:
+    document = f"<d>{'<i/>' * 1500}</d>"
+    (result,) = Broker.open({"all": "//i"}).match(document, nodes=True)
+    assert [node.path for node in result.nodes] == [f"/d/i[{number}]" for number in range(1, 1501)]
+    small = Broker(BrokerSettings(limits={"output_bytes": 10_000}))
+    small.register("all", "//i")
+    with pytest.raises(CostLimitError, match="output_bytes"):
+        small.match(document, nodes=True)
 
 
-@pytest.mark.parametrize("count", [1000, 1001])
-def test_the_command_line_reports_omitted_nodes(tmp_path: Path, count: int) -> None:
-    (tmp_path / "s.txt").write_text("//i\n")
-    (tmp_path / "d.xml").write_text(f"<d>{'<i/>' * count}</d>")
-    done = CliRunner().invoke(main, ["match", "--nodes", "-s", str(tmp_path / "s.txt"), str(tmp_path / "d.xml")])
-    assert (done.exit_code, done.stderr.count("node_limit")) == (0, count - 1000)
+def test_the_command_line_gives_all_nodes(tmp_path: Path) -> None:
+    (tmp_path / "d.xml").write_text(f"<d>{'<i/>' * 1001}</d>")
+    done = CliRunner().invoke(main, ["match", "--nodes", "--json", "-q", "//i", str(tmp_path / "d.xml")])
+    assert (done.exit_code, done.stderr, len(json.loads(done.stdout)["nodes"])) == (0, "", 1001)
 
 
 def test_restoring_names_the_joins_that_lose_their_state(tmp_path: Path) -> None:

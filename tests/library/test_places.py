@@ -3,7 +3,7 @@
 import pytest
 from lxml import etree
 
-from sardonyx import Broker, BrokerSettings, MatchedNode
+from sardonyx import Broker, MatchedNode
 from tests.support.shared_data import DATA
 
 TEXT = "<?xml version='1.0'?>\n<r xmlns:p='urn:p'><é k='1'>ä&amp;<![CDATA[<]]></é><!--c--><?t d?><b/>🙂</r>"
@@ -20,7 +20,7 @@ SOURCES = {
 
 
 def selected(payload: bytes | str, query: str) -> tuple[MatchedNode, ...]:
-    broker = Broker(BrokerSettings(node_limit=1000))
+    broker = Broker()
     broker.register("q", query)
     return broker.match(payload, nodes=True)[0].nodes
 

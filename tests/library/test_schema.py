@@ -61,6 +61,25 @@ class TestReading:
         with pytest.raises(SettingsError, match=rf"^dtd: .*bad\.dtd.*{words}"):
             Broker(BrokerSettings(dtd=file))
 
+    @pytest.mark.parametrize(
+        "rest", ["<!ELEMENT a (b, math?)><!ELEMENT b EMPTY>", '<![%prefixed;[<!ENTITY x "y">]]><!ELEMENT a ANY>']
+    )
+    def test_errors_name_a_missing_included_file(self, rest: str, tmp_path: Path) -> None:
+        (file := tmp_path / "a.dtd").write_text(f'<!ENTITY % names SYSTEM "names.mod">%names;{rest}')
+        with pytest.raises(SettingsError, match=f"includes a file that cannot be opened.*: {tmp_path}/names.mod$"):
+            Broker(BrokerSettings(dtd=file))
+
+    def test_included_files_are_beside_the_dtd(self, tmp_path: Path) -> None:
+        (tmp_path / "a.dtd").write_text('<!ENTITY % names SYSTEM "names.mod">%names;<!ELEMENT a (b)>')
+        (tmp_path / "names.mod").write_text("<!ELEMENT b EMPTY>")
+        assert read_schema(tmp_path / "a.dtd")[0] == {"a": ["b"], "b": []}
+
+    def test_an_error_in_an_included_file_names_that_file(self, tmp_path: Path) -> None:
+        (tmp_path / "a.dtd").write_text('<!ENTITY % names SYSTEM "names.mod">%names;')
+        (tmp_path / "names.mod").write_text("\n\n<!ELEMENT b (>")
+        with pytest.raises(SettingsError, match=r"names\.mod, line 3"):
+            read_schema(tmp_path / "a.dtd")
+
 
 def leaves(names: str) -> str:
     return " ".join(f"<!ELEMENT {name} EMPTY>" for name in names)

@@ -43,7 +43,7 @@ def test_every_setting_is_described(cls: type[Settings]) -> None:
         ({"thread": 7}, "thread is not a setting; there are limits"),
         ({"threads": 0}, "threads is 0; it must be at least 1"),
         ({"matcher": "magic"}, "matcher is 'magic'; it must be 'inverted', 'xpush' or 'naive'"),
-        ({"node_limit": 0}, "node_limit is 0"),
+        ({"register_rows": 0}, "register_rows is 0"),
         ({"dtd": 7}, "dtd is 7; it must be the name of a file, or the text of a DTD"),
         ({"xpush": {"top_down": "maybe"}}, "xpush.top_down is 'maybe'"),
         ({"xpush": {"store_bytes": -1}}, "xpush.store_bytes is -1; it must be at least 0"),

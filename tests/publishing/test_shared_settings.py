@@ -29,7 +29,7 @@ COPIED = {
     "quotas.": """subscriptions endpoints feeds feed_interval_seconds joins keys event_streams requests_per_second
         cpu_seconds_per_minute cost_limit delay_seconds once_per_seconds join_window_seconds join_state_bytes
         subscription_bytes notification_bytes_per_day backlog_bytes buffered_bytes""",
-    "broker.": "matcher strategy node_limit hits notification_ids",
+    "broker.": "matcher strategy hits notification_ids",
     "broker.limits.": """document_bytes depth attributes name_bytes text_bytes nodes entity_amplification
         entity_floor_bytes entity_bytes entity_depth doctype json_documents repair query_bytes query_depth query_parts
         cost_limit output_bytes unpacked_bytes unpacked_ratio archive_members archive_depth

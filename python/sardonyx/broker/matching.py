@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, Literal, overload
@@ -14,8 +15,8 @@ from sardonyx.errors import DocumentError
 from sardonyx.fields import GivenFields, SomeFields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.payloads import GivenDocument
-from sardonyx.model import MatchedNode
-from sardonyx.reports import MatchReport, MatchResult, omitted_nodes
+from sardonyx.model import Document, MatchedNode
+from sardonyx.reports import MatchReport, MatchResult
 lazy from sardonyx.fields.tally import FieldTally
 
 __all__ = ["BrokerMatching"]
@@ -35,11 +36,10 @@ class BrokerMatching(BrokerInternals):
     ) -> list[str] | list[MatchResult] | tuple[list[str], dict[str, Any]]:
         """The ids of the filters and transformations that a document satisfies, sorted. Joins need `publish`.
 
-        With `nodes`, each comes with the nodes that its query selected. Those beyond `BrokerSettings.node_limit` are
-        counted in `MatchResult.omitted`, with a warning unless you have set that limit. `transform` gives the results
-        of transformations. Raises `DocumentError` if the document cannot be processed, `OSError` for an unreadable
-        file, and `CostLimitError` if a query costs too much (`match_batch` reports that query, and evaluates all
-        others).
+        With `nodes`, each comes with the nodes that its query selected. `transform` gives the results of
+        transformations. Raises `DocumentError` if the document cannot be processed, `OSError` for an unreadable file,
+        and `CostLimitError` if the nodes exceed `Limits.output_bytes` or a query costs too much (`match_batch` reports
+        that query, and evaluates all others).
 
         With `fields`, as in `match_batch`, it returns a pair: the ids, and the value of each field by name. A value
         that cannot be cast raises `CastError`; `publish` reports it, and returns all others. Raises `TypeError` for
@@ -59,23 +59,27 @@ class BrokerMatching(BrokerInternals):
                 raise TypeError("match gives either nodes or fields; call it once for each")
             typed = self._fields.compiled(fields)
             return (self.match(document), {}) if typed is None else self._match_with_fields(document, typed)
+        if nodes:
+            return self._first_nodes(document, sys.maxsize)
         payload, stream, _, arrival = payloads.single(document)
         try:
-            if not nodes:
-                ids = self._index.match(payload, stream, self._matcher, arrival)
-                if self._is_watching:
-                    self._note_answer("match", payload, stream, ids)
-                return ids
-            found = self._index.match_nodes(payload, stream, self._matcher, self._settings.node_limit, arrival)
+            ids = self._index.match(payload, stream, self._matcher, arrival)
         except DocumentError as error:
-            repaired = self._repaired(document, error)
-            return self.match(repaired, nodes=True) if nodes else self.match(repaired)
+            return self.match(self._repaired(document, error))
+        if self._is_watching:
+            self._note_answer("match", payload, stream, ids)
+        return ids
+
+    def _first_nodes(self, document: Document | bytes | str, most: int) -> list[MatchResult]:
+        """The matches, each with at most so many of its nodes. Previews need only the first."""
+        payload, stream, _, arrival = payloads.single(document)
+        try:
+            found = self._index.match_nodes(payload, stream, self._matcher, most, arrival)
+        except DocumentError as error:
+            return self._first_nodes(self._repaired(document, error), most)
         if self._is_watching:
             self._note_answer("match", payload, stream, found)
-        results = [MatchResult(who, tuple(MatchedNode(**node) for node in own), more) for who, own, more in found]
-        if "node_limit" not in self._settings.model_fields_set and (warning := omitted_nodes(results)):
-            warn(warning, stacklevel=2)
-        return results
+        return [MatchResult(who, tuple(MatchedNode(**node) for node in own)) for who, own, _ in found]
 
     def transform(self, document: GivenDocument) -> dict[str, str]:
         """The results of the transformations for a document: XML text by subscription id, in the order of the ids.

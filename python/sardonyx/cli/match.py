@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import get_args
 
 import click
-import pyarrow as pa
 
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import (
@@ -39,6 +38,7 @@ from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIME_ZONE, TIMESTAMP, Joiner, clock_of
 from sardonyx.cli.likely_causes import LikelyCauses
 from sardonyx.cli.match_output import JsonLines
+from sardonyx.cli.match_table import MatchTable
 from sardonyx.cli.matched import BatchMatcher, Matched
 from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
@@ -54,7 +54,6 @@ from sardonyx.settings import MatcherName
 from sardonyx.subscriptions.likely_causes import misplaced_paths
 from sardonyx.subscriptions.streams import StreamTally
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
-from sardonyx.tables.layouts import OWN_COLUMNS, OneTable
 from sardonyx.tables.writing import check_new, table_files
 from sardonyx.wording import counted
 
@@ -163,6 +162,9 @@ def match(
     It also shows the results of transformations and joins, and with --field typed values of every document. Fields
     need no subscriptions, and their paths use the prefixes of --namespace and --profile.
 
+    With transformations or joins, the table of --output has the column subscription_results. Each notification of a
+    join is a further row, without fields.
+
     DOCUMENT is a file, a folder (all its files except hidden ones), a glob pattern, or - for standard input. Files
     named .jsonl, .ndjson or .parquet hold many documents, each with a payload and optionally document_id, stream and
     timestamp. Other files may be compressed (gzip, bzip2, xz, zstd) or archives (zip, tar). JSON documents need --limit
@@ -222,18 +224,22 @@ def match(
             reader = replace(reader, needs_records=True, needs_all_values=True)
         population = common.load_population([*sources, inline], namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
-        write = None
-        if table_path is not None:
-            check_new([table_path], [*sources, *names], overwrite)
-            write = files.enter_context(_table_file(table_path, OneTable(fields, explode, OWN_COLUMNS)))
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
+        written = None
+        if table_path is not None:
+            check_new([table_path], [*sources, *names], overwrite)
+            written = MatchTable(fields, explode, has_results=has_results, has_joins=stats["joins"] > 0)
+            files.enter_context(common.interruptible())
+            write = files.enter_context(
+                table_files(dict.fromkeys(written.schemas, table_path), written.schemas, common.warn)
+            )
         index = population.broker.index
         output: JsonLines | NodeList | ResultTable = JsonLines(nodes)
         if not as_json:
             from sardonyx.cli.match_text import NodeList, ResultTable  # Rich is slow to import
 
-            table = ResultTable(index, has_results, fields.names if fields else (), only_results=write is not None)
+            table = ResultTable(index, has_results, fields.names if fields else (), only_results=bool(table_path))
             output = NodeList(index) if nodes or settings.hits else table
         clock = clock_of(timestamp, time_zone, settings, prefixes, ignore_namespaces)
         joiner = Joiner(population.broker, clock, timestamp, time_zone) if stats["joins"] else None
@@ -254,9 +260,9 @@ def match(
         def report(matched: Matched) -> None:
             nonlocal found, letters, parsed, unmatched
             output.add(matched)
-            if write is not None:
-                write(rows := matched.table())
-                unmatched += len(rows) - len(matched.report.matches["document"].unique())
+            if written is not None:
+                write(written.document_rows(matched))
+                unmatched += len(matched.batch) - len(matched.failed) - len(matched.report.matches["document"].unique())
             found += matched.report.matches.num_rows
             letters += sum(map(len, matched.letters.values())) + sum(map(len, matched.field_errors.values()))
             parsed += len(matched.batch) - len(matched.failed)
@@ -264,6 +270,8 @@ def match(
         def report_joined(joined: Joined, failed: Sequence[DeadLetter]) -> None:
             nonlocal found, letters
             output.add_joined(failed, joined.notifications)
+            if written is not None:
+                write(written.join_rows(joined.notifications))
             found, letters = found + len(joined.notifications), letters + len(failed)
             if joined.derived:
                 derived = matching.match(ListBatch(list(joined.derived)), is_derived=True)
@@ -350,8 +358,11 @@ def match(
         output.end(done, len(population.broker))
         for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
             common.warn(warning)
-        if table_path is not None and found and not as_json:
-            _describe_table(table_path, 0 if joiner else unmatched, has_results=has_results)
+        if unmatched and found and not as_json and joiner is None:
+            hint = (
+                f"hint: {table_path} also has {counted(unmatched, 'row')} without a match, with empty subscription_ids"
+            )
+            click.echo(printable(hint), err=True)
         _warn_of(unreadable)
         explained = {name for each in unreadable.found for name in each.subscription_ids}
         for hint in () if found else causes.hints(population.broker, now, explained):
@@ -377,24 +388,6 @@ def _on_interrupt(report: Callable[[], None]) -> Iterator[None]:
     except KeyboardInterrupt:
         report()
         raise
-
-
-@contextmanager
-def _table_file(path: Path, layout: OneTable) -> Iterator[Callable[[pa.Table], None]]:
-    """A function that adds the rows of documents to the file of `--output`."""
-    with common.interruptible(), table_files(dict.fromkeys(layout.schemas, path), layout.schemas, common.warn) as write:
-        yield lambda rows: write(layout.tables(rows))
-
-
-def _describe_table(path: Path, unmatched: int, *, has_results: bool) -> None:
-    """Say where the file of `--output` differs from a list of the notifications."""
-    if unmatched:
-        rows = counted(unmatched, "row")
-        click.echo(printable(f"hint: {path} also has {rows} without a match, with empty subscription_ids"), err=True)
-    if has_results:
-        common.warn(
-            f"{path} lacks the results of transformations and joins; --json prints them, and --field adds columns"
-        )
 
 
 def _warn_of(unreadable: UnreadableTally) -> None:

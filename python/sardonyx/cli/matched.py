@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import warnings
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -21,9 +20,9 @@ from sardonyx.inputs.file_batches import DOCUMENTS, Batch
 from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.payloads import sorted_matches, subscription_lists
 from sardonyx.model import DeadLetter, Document, Hit
-from sardonyx.reports import MATCHES_SCHEMA, MatchReport, MatchResult, omitted_nodes
+from sardonyx.reports import MATCHES_SCHEMA, MatchReport, MatchResult
 from sardonyx.subscriptions.unreadable import UnreadableTally
-from sardonyx.tables.converter import document_letters, document_rows, field_tally, parsed_rows
+from sardonyx.tables.converter import document_letters, field_tally, parsed_rows
 from sardonyx.tables.texts import as_texts
 
 if TYPE_CHECKING:
@@ -96,11 +95,7 @@ class Matched:
         """For each row, the hits by subscription; empty if none were asked for."""
         return self.report._hits()
 
-    def table(self) -> pa.Table:
-        """The rows of `--output`: for each parsed document its id, its subscriptions and its fields."""
-        return document_rows(self.batch, self.report, subscription_ids=self._subscription_ids())
-
-    def _subscription_ids(self) -> pa.Array:
+    def subscription_ids(self) -> pa.Array:
         """For each row, the list of its subscriptions."""
         if not self.report.matches.num_rows:
             zeros = pa.Array.from_buffers(
@@ -185,8 +180,7 @@ class BatchMatcher:
         document = matched.batch[row]
         assert isinstance(document, Document)
         try:
-            with warnings.catch_warnings(action="ignore"):  # of omitted nodes, which are reported below
-                matched.selections[row] = self._broker.match(replace(document, arrival=self.now), nodes=True)
+            matched.selections[row] = self._broker.match(replace(document, arrival=self.now), nodes=True)
         except (DocumentError, EvaluationError) as error:
             matched.selections[row] = [MatchResult(who, ()) for who in found]
             if row in matched.letters:
@@ -196,5 +190,3 @@ class BatchMatcher:
             else:
                 error.document_id = document.document_id
                 matched.letters[row].append(with_hints(DeadLetter.of(error), self._reader))
-        if warning := omitted_nodes(matched.selections[row]):
-            common.warn(f"{document.document_id}: {warning}")

@@ -43,7 +43,8 @@ def split_rows(reader: FileReader, table: Iterable[Run]) -> Iterator[Run]:
 
 
 def _row_documents(reader: FileReader, row: Document) -> Iterator[Document | DeadLetter]:
-    items = each_item(cell_runs(replace(reader, by_offset=True, needs_records=True), row.payload, row.document_id))
+    of_cell = replace(reader, by_offset=True, needs_records=reader.record is not None)
+    items = each_item(cell_runs(of_cell, row.payload, row.document_id))
     first = list(islice(items, 2))
     if len(first) == 1 and reader.extract is None and not first[0].member:
         _, _, content, offset = first[0]

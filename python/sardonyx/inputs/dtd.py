@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-import io
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Literal
+from urllib.parse import unquote
 
 from sardonyx.errors import MissingExtraError, SettingsError
 
-__all__ = ["Attribute", "Element", "Grammar", "Particle", "load_lxml", "read"]
+__all__ = ["Attribute", "Element", "Grammar", "Particle", "load", "load_lxml", "read", "without_files"]
 
 NEVER = 1_000_000
 """The height of an element that no finite document can hold."""
+_NOT_LOADED = re.compile(r'failed to load (?:external entity )?"(.+)"')
+_NAMED_FILES = 5
+_TEXT = "the text given as a DTD"
 
 
 def load_lxml() -> Any:
@@ -23,6 +29,61 @@ def load_lxml() -> Any:
     except ModuleNotFoundError:
         raise MissingExtraError("this needs lxml, which is not installed: pip install 'sardonyx[dtd]'") from None
     return etree
+
+
+def load(dtd: str | os.PathLike[str]) -> tuple[Any, tuple[str, ...]]:
+    """A tree whose internal subset is a DTD with the local files that it includes, and the other included files.
+
+    `dtd` is a file, or text. Raises `SettingsError` and `MissingExtraError`.
+    """
+    etree = load_lxml()
+    source = os.fspath(dtd)
+    is_text = "<" in source
+    if not is_text:
+        try:
+            open(source, "rb").close()
+        except OSError as error:
+            raise SettingsError(f"{source}: the DTD cannot be read: {error.strerror or error}") from None
+    uri = "text.dtd" if is_text else Path(source).absolute().as_uri()
+    remote: list[str] = []
+
+    class Resolver(etree.Resolver):  # type: ignore[name-defined,misc]
+        def resolve(self, url: str, _public_id: str, context: Any) -> Any:
+            if is_text and url == uri:
+                return self.resolve_string(source, context)
+            if "://" not in url or url.startswith("file:"):
+                return None
+            remote.append(url)
+            return self.resolve_string("", context)
+
+    # Without `recover`, validity errors such as an element declared twice would refuse the DTD.
+    parser = etree.XMLParser(recover=True, load_dtd=True, no_network=True, resolve_entities=False, remove_comments=True)
+    parser.resolvers.add(Resolver())
+    probe = f'<!DOCTYPE a [<!ENTITY % sardonyx.dtd SYSTEM "{uri}">%sardonyx.dtd;]><a/>'
+    with suppress(etree.XMLSyntaxError):  # the log has it
+        root = etree.fromstring(probe, parser)
+    not_loaded = filter(None, (_NOT_LOADED.match(entry.message) for entry in parser.error_log))
+    missing = tuple(dict.fromkeys([*(_path(found[1]) for found in not_loaded), *remote]))
+    if fatal := parser.error_log.filter_from_fatals():
+        name = _TEXT if is_text else source
+        if missing:  # the declarations in these files may be all that it lacks
+            raise SettingsError(f"{name} {without_files(missing)}")
+        first = fatal[0]
+        is_included = first.filename.startswith("file:") and _path(first.filename) != _path(uri)
+        place = f"{f'{_path(first.filename)}, ' * is_included}line {first.line}, column {first.column}"
+        raise SettingsError(f"{name} is not a DTD: {place}: {first.message}")
+    return root.getroottree(), missing
+
+
+def _path(uri: str) -> str:
+    return unquote(uri.removeprefix("file://"))
+
+
+def without_files(missing: Sequence[str]) -> str:
+    """The end of a sentence on a DTD whose included files are missing."""
+    more = f" and {len(missing) - _NAMED_FILES:,} more" if len(missing) > _NAMED_FILES else ""
+    files = "a file that cannot" if len(missing) == 1 else "files that cannot"
+    return f"includes {files} be opened on this machine: {', '.join(missing[:_NAMED_FILES])}{more}"
 
 
 @dataclass(slots=True)
@@ -98,30 +159,19 @@ def read(dtd: str | os.PathLike[str], root: str | None = None) -> Grammar:
     >>> grammar.root, grammar.heights
     ('list', {'list': 2, 'item': 1})
     """
-    etree = load_lxml()
-    source = os.fspath(dtd)
-    try:
-        if "<" in source:
-            source, text = "the text given as a DTD", source
-            declared = etree.DTD(io.BytesIO(text.encode()))
-        else:
-            with open(source, "rb") as file:
-                declared = etree.DTD(file)
-    except OSError as error:
-        raise SettingsError(f"{source}: the DTD cannot be read: {error.strerror or error}") from None
-    except (etree.DTDParseError, etree.XMLSyntaxError) as error:
-        said = next(iter(error.error_log), None)
-        where = "" if said is None else f"line {said.line}, column {said.column}: "
-        raise SettingsError(f"{source} is not a DTD: {where}{error if said is None else said.message}") from None
+    tree, missing = load(dtd)
+    declared = tree.docinfo.internalDTD
+    source = _TEXT if "<" in os.fspath(dtd) else os.fspath(dtd)
+    cause = f"; the DTD {without_files(missing)}" if missing else ""
     names: dict[str, list[str]] = {}
     for item in declared.iterelements():
         names.setdefault(item.name, []).append(_qualified(item))
     try:
         elements = {element.name: element for element in (_element(item, names) for item in declared.iterelements())}
     except SettingsError as error:
-        raise SettingsError(f"{source}: {error.message}") from None
+        raise SettingsError(f"{source}: {error.message}{cause}") from None
     if not elements:
-        raise SettingsError(f"{source} declares no element")
+        raise SettingsError(f"{source} declares no element{cause}")
     contained: set[str] = set()
     for element in elements.values():
         contained.update(child for child in element.children() if child != element.name)

@@ -10,17 +10,14 @@ import codecs
 import os
 import re
 from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
-from typing import Any
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import SettingsError
-from sardonyx.inputs.dtd import load_lxml
+from sardonyx.inputs.dtd import load, load_lxml
 
 __all__ = ["Entities"]
 
@@ -38,41 +35,21 @@ class Entities:
 
     texts: Mapping[str, str]
     """The replacement text of each name."""
+    missing: tuple[str, ...] = field(default=(), compare=False)
+    """The files that the DTD includes, and that could not be opened."""
 
     @classmethod
     def read(cls, dtd: str | os.PathLike[str]) -> Entities:
         """Read a file with the local files that it includes, or text. Raises `SettingsError`, `MissingExtraError`."""
-        etree, source = load_lxml(), os.fspath(dtd)
-        is_text = "<" in source
-        if not is_text and not os.path.isfile(source):
-            raise SettingsError(f"dtd: {source}: there is no such file")
-        uri = "text.dtd" if is_text else Path(source).absolute().as_uri()
-
-        class Resolver(etree.Resolver):  # type: ignore[name-defined,misc]
-            def resolve(self, url: str, _public_id: str, context: Any) -> Any:
-                if is_text and url == uri:
-                    return self.resolve_string(source, context)
-                is_remote = "://" in url and not url.startswith("file:")
-                return self.resolve_string("", context) if is_remote else None
-
-        # Without `recover`, validity errors such as an element declared twice would refuse the DTD.
-        parser = etree.XMLParser(
-            recover=True, load_dtd=True, no_network=True, resolve_entities=False, remove_comments=True
-        )
-        parser.resolvers.add(Resolver())
-        probe = f'<!DOCTYPE a [<!ENTITY % sardonyx.dtd SYSTEM "{uri}">%sardonyx.dtd;]><a/>'
-        with suppress(etree.XMLSyntaxError):  # the log has it
-            root = etree.fromstring(probe, parser)
-        if fatal := parser.error_log.filter_from_fatals():
-            first, what = fatal[0], "the text" if is_text else source
-            place = f"line {first.line}, column {first.column}"
-            raise SettingsError(f"dtd: {what} is not a DTD: {place}: {first.message}")
-        tree = root.getroottree()
+        try:
+            tree, missing = load(dtd)
+        except SettingsError as error:
+            raise SettingsError(f"dtd: {error.message}") from None
         # lxml lists parameter entities among the others; only its serialisation tells them apart.
-        written = _DECLARATION.findall(etree.tostring(tree, encoding="unicode"))
+        written = _DECLARATION.findall(load_lxml().tostring(tree, encoding="unicode"))
         general = {(name, double or single) for name, double, single in written}
         declared = tree.docinfo.internalDTD.iterentities()
-        return cls({each.name: each.content for each in declared if (each.name, each.orig) in general})
+        return cls({each.name: each.content for each in declared if (each.name, each.orig) in general}, missing)
 
     def declare(self, payload: bytes) -> bytes:
         """A document with the declarations that it uses and lacks. Its encoding and line numbers stay."""
@@ -94,6 +71,6 @@ class Entities:
     def _compiled(self) -> _core.Entities:
         return _core.Entities(list(self.texts.items()))
 
-    def __reduce__(self) -> tuple[type[Entities], tuple[Mapping[str, str]]]:
+    def __reduce__(self) -> tuple[type[Entities], tuple[Mapping[str, str], tuple[str, ...]]]:
         """Another process compiles the texts again."""
-        return Entities, (self.texts,)
+        return Entities, (self.texts, self.missing)

@@ -11,6 +11,7 @@ from itertools import pairwise
 
 import pyarrow as pa
 
+from sardonyx.inputs.concatenated import may_be_concatenated
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.rows import Rows
 from sardonyx.model import Document, is_unicode
@@ -35,8 +36,9 @@ def _read_into(descriptor: int, room: memoryview) -> int:
 class SmallFiles:
     """Collects a run of consecutive files. Not thread-safe."""
 
-    def __init__(self, stream: str | None, most_bytes: int) -> None:
-        """`most_bytes` is the size of the largest file that it takes."""
+    def __init__(self, stream: str | None, most_bytes: int, *, splits: bool = False) -> None:
+        """It takes files up to `most_bytes`, but no concatenated documents if the general reader `splits` these."""
+        self._splits = splits
         self._stream, self._most_bytes = stream, most_bytes
         self._names, self._ends = list[str](), [0]
         self.is_full = False
@@ -66,6 +68,8 @@ class SmallFiles:
         except OSError:
             return False
         if room[0] != _TAG_START and container_format(bytes(room[: min(size, HEAD_BYTES)])) is not None:
+            return False
+        if self._splits and may_be_concatenated(room[:size].tobytes()):
             return False
         self._names.append(name)
         self._ends.append(start + size)

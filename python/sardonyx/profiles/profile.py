@@ -423,7 +423,7 @@ class Profile(Settings, frozen=True):
     def regions(self, payload: bytes | str) -> list[Region]:
         """As `areas`, with geocodes, and grouped by area block. Raises `DocumentError`."""
         nodes: dict[str, list[MatchedNode]] = {place: [] for place in _AREA_PLACES}
-        for result in self._area_reader.match(payload, nodes=True):
+        for result in self._area_reader._first_nodes(payload, _AREA_NODES + 1):
             if len(result.nodes) > _AREA_NODES:
                 raise LimitError(f"the document has more than {_AREA_NODES:,} areas")
             nodes[result.subscription_id.partition(" ")[0]] += result.nodes
@@ -448,24 +448,24 @@ class Profile(Settings, frozen=True):
     def _facts_reader(self) -> Broker:
         """Finds what a document says of itself, all at once."""
         places = [place for place in Places.model_fields if place not in _AREA_PLACES]
-        return self._reader(places, 1, places_of(self.display))
+        return self._reader(places, places_of(self.display))
 
     @cached_property
     def _brief_reader(self) -> Broker:
         unread = (*_AREA_PLACES, *_TEXT_PLACES, *(() if self.feed else ("title",)))
-        return self._reader([place for place in Places.model_fields if place not in unread], 1)
+        return self._reader([place for place in Places.model_fields if place not in unread])
 
     @cached_property
     def _area_reader(self) -> Broker:
-        return self._reader(_AREA_PLACES, _AREA_NODES + 1)
+        return self._reader(_AREA_PLACES)
 
-    def _reader(self, places: Sequence[str], nodes: int, others: Iterable[tuple[str, Sequence[str]]] = ()) -> Broker:
+    def _reader(self, places: Sequence[str], others: Iterable[tuple[str, Sequence[str]]] = ()) -> Broker:
         queries = (
             (f"{place} {number:04}", query, "xpath", self.prefixes())  # matches are sorted by id
             for place, paths in (*((each, getattr(self.document, each)) for each in places), *others)
             for number, query in enumerate(paths)
         )
-        return _broker(queries, nodes, self.folder)
+        return _broker(queries, self.folder)
 
 
 @cache
@@ -484,9 +484,9 @@ def _load(name: str) -> Profile:
     return Profile(**{**said, "name": folder.resolve().name, "folder": str(folder)})
 
 
-def _broker(queries: Any, nodes: int, folder: str) -> Broker:
+def _broker(queries: Any, folder: str) -> Broker:
     # Whether JSON is accepted is decided where documents are matched.
-    broker = QuietBroker(BrokerSettings(node_limit=nodes, limits=Limits(json_documents=True)))
+    broker = QuietBroker(BrokerSettings(limits=Limits(json_documents=True)))
     rows = [dict(zip(("subscription_id", "query", "language", "namespaces"), row, strict=True)) for row in queries]
     refused = broker.register_many(rows).refused
     if refused:

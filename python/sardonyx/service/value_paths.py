@@ -57,7 +57,7 @@ def occurrences(text: str, root: str, paths: Iterable[str], namespaces: Namespac
     queries = {path: f"/{root}/{path}" for path in paths}
     has_tags = not _core.is_json(text)
     ranked = []
-    for path, nodes in selected_nodes(queries, text, namespaces, node_limit=_NODES_PER_PATH).items():
+    for path, nodes in selected_nodes(queries, text, namespaces, most=_NODES_PER_PATH).items():
         for rank, node in enumerate(nodes):
             if (start := node.start) is None:
                 continue
@@ -71,13 +71,13 @@ def occurrences(text: str, root: str, paths: Iterable[str], namespaces: Namespac
 
 
 def selected_nodes(
-    queries: dict[str, str], text: str, namespaces: Namespaces | None, language: str = "xpath", node_limit: int = 1000
+    queries: dict[str, str], text: str, namespaces: Namespaces | None, language: str = "xpath", most: int = 1000
 ) -> dict[str, tuple[MatchedNode, ...]]:
-    """The nodes that each query selects; an invalid query selects nothing."""
-    # An explicit node limit cuts without a warning. The page itself reports JSON that the service refuses.
-    broker = QuietBroker(BrokerSettings.from_environment(node_limit=node_limit, limits={"json_documents": True}))
+    """The first nodes that each query selects; an invalid query selects nothing."""
+    # The page itself reports JSON that the service refuses.
+    broker = QuietBroker(BrokerSettings.from_environment(limits={"json_documents": True}))
     broker.register_many((name, query, language, namespaces) for name, query in queries.items())
     try:
-        return {result.subscription_id: result.nodes for result in broker.match(text, nodes=True)}
+        return {result.subscription_id: result.nodes for result in broker._first_nodes(text, most)}
     except SardonyxError:
         return {}

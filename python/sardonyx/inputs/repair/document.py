@@ -15,7 +15,7 @@ from sardonyx.inputs.schema_registry import without_prefix
 from sardonyx.inputs.streams import Stream
 from sardonyx.setting_values import LimitValues
 
-__all__ = ["repair_document"]
+__all__ = ["remaining_fault", "repair_document"]
 
 _SECTION = re.compile(rf"({SECTION}|<!DOCTYPE[^<>]*+>)", re.DOTALL)
 _ROOT_NAME = re.compile(rf"(?>{_SECTION.pattern}|\s)*+<[^\s/>]++", re.DOTALL)
@@ -42,17 +42,35 @@ def repair_document[Payload: (bytes, str)](payload: Payload, limits: LimitValues
     >>> repair_document("<a>&#4;Q</a>", Limits()), repair_document("<a>Q&A", Limits())
     (('<a>Q</a>', {'control_character'}), None)
     """
-    kinds: set[str] = set()
     with suppress(DocumentError):
-        text = _decoded(payload, kinds)
-        if _ERASED_BLOCK in text.rstrip("\0") or not text.startswith("<") or _is_too_costly(text):
-            return None
-        text = _without_controls(_escaped(text, kinds), kinds)
-        if kinds or _may_lack_prefixes(text):  # otherwise a second parse would only find the same fault
-            text = _with_prefixes(text, limits, kinds)
-        if kinds:
-            return (text if isinstance(payload, str) else to_utf8(text)), kinds
+        return _repaired(payload, limits)
     return None
+
+
+def remaining_fault(payload: bytes | str, limits: LimitValues) -> DocumentError | None:
+    """The error that a document still has after its repairs.
+
+    >>> from sardonyx import Limits
+    >>> remaining_fault("<!DOCTYPE a SYSTEM 'a.dtd'><a>&minus;&agr;</a>", Limits()).message[:7]
+    "'&agr;'"
+    """
+    try:
+        _repaired(payload, limits)
+    except DocumentError as error:
+        return error
+    return None
+
+
+def _repaired[Payload: (bytes, str)](payload: Payload, limits: LimitValues) -> tuple[Payload, set[str]] | None:
+    """As `repair_document`, but raises `DocumentError` for a fault that remains."""
+    kinds: set[str] = set()
+    text = _decoded(payload, kinds)
+    if _ERASED_BLOCK in text.rstrip("\0") or not text.startswith("<") or _is_too_costly(text):
+        return None
+    text = _without_controls(_escaped(text, kinds), kinds)
+    if kinds or _may_lack_prefixes(text):  # otherwise a second parse would only find the same fault
+        text = _with_prefixes(text, limits, kinds)
+    return ((text if isinstance(payload, str) else to_utf8(text)), kinds) if kinds else None
 
 
 def _is_too_costly(text: str) -> bool:

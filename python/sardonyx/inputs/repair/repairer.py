@@ -19,7 +19,7 @@ from sardonyx.inputs.repair.tally import RepairTally
 from sardonyx.model import DeadLetter, Document, is_unicode
 from sardonyx.setting_values import LimitValues
 from sardonyx.system.arrays import array_of
-lazy from sardonyx.inputs.repair.advice import advice, is_repairable
+lazy from sardonyx.inputs.repair.advice import advice, needs_advice
 
 __all__ = ["Answer", "Repairer"]
 
@@ -46,6 +46,7 @@ class Repairer:
     A caller that parses once and changes nothing uses `answer`, which repairs after a failure. A caller that stores,
     forwards or joins documents repairs them first, with `payload` or `column`. While `Limits.repair` is off, no
     payload changes, and `answer`, `advised` and `advise` name the setting in the errors that it may avoid.
+    While it is on, they name the fault that has made a repair fail.
     """
 
     def __init__(self, limits: LimitValues, *, logs: bool = False) -> None:
@@ -113,9 +114,9 @@ class Repairer:
         else:
             tables = ask(payloads)
             payloads, repairs = self._replaced(payloads, tables[1]) if self.is_on else (payloads, {})
-            tables = ask(payloads) if repairs else self.advised(tables, payloads)
+            tables = ask(payloads) if repairs else tables
         self._expects_faults = bool(repairs)
-        return Answer(tables, payloads, repairs)
+        return Answer(self.advised(tables, payloads), payloads, repairs)
 
     def count(self, repairs: Kinds, ids: pa.Array | Callable[[int], str] | None = None) -> None:
         """Count the repairs of `column` or `answer`. `ids` has or gives the id of each row."""
@@ -128,7 +129,7 @@ class Repairer:
 
     def advice_for(self, error: DocumentError | DeadLetter, payload: bytes | str | None) -> str:
         """The `advice` for an error of a whole document, or empty."""
-        return advice(payload) if not self.is_on and error.kind in _FAULTS and is_repairable(error.message) else ""
+        return advice(error.message, payload, self._limits) if error.kind in _FAULTS else ""
 
     def advised_letters(self, letters: list[DeadLetter], payload: bytes | str) -> list[DeadLetter]:
         """The dead letters of one document, with the `advice` added. There must be at least one."""
@@ -140,12 +141,13 @@ class Repairer:
     def advised(self, tables: Sequence[Any], *columns: pa.Array | None) -> Sequence[Any]:
         """The core's results, with the `advice` in their errors. Each payload is in one of the `columns`."""
         found, errors, *others = tables
-        if self.is_on or not (faults := _faults(errors)):
+        if not (faults := _faults(errors)):
             return tables
         messages = errors["message"].to_pylist()
         for position, row, _ in faults:
-            if is_repairable(messages[position]):
-                messages[position] += "".join(advice(_value(payloads[row])) for payloads in filter(None, columns))
+            if needs_advice(message := messages[position]):
+                payloads = (_value(column[row]) for column in filter(None, columns))
+                messages[position] += "".join(advice(message, payload, self._limits) for payload in payloads)
         field = errors.schema.field(place := errors.schema.get_field_index("message"))
         return found, errors.set_column(place, field, array_of(messages, field.type)), *others
 

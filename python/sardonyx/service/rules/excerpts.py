@@ -37,11 +37,11 @@ def excerpt_of(account: Account | None, notification: StoredNotification) -> str
     if (payments := rule.payments) is None and not rule.documents.ignores_namespaces:
         return ""
     payload = notification.payload or account.payloads([notification.document]).get(notification.document, b"")
-    broker = QuietBroker(account.owner.budget(len(payload)).model_copy(update={"node_limit": _NODES}))
+    broker = QuietBroker(account.owner.budget(len(payload)))
 
     def find(queries: Mapping[str, str]) -> _Found:
         broker.register_many((name, query, "xpath3", known.subscription.namespaces) for name, query in queries.items())
-        return {result.subscription_id: result.nodes for result in broker.match(payload, nodes=True)}
+        return {result.subscription_id: result.nodes for result in broker._first_nodes(payload, _NODES)}
 
     try:
         paragraphs, count = _clicked_records(rule, find) if payments is None else _returns(rule, payments, find)
