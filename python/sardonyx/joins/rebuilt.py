@@ -25,18 +25,22 @@ from sardonyx.subscriptions import tabular
 
 __all__ = [
     "FOREVER_US",
+    "Key",
     "RebuiltState",
     "Settled",
     "add_publishers",
     "as_table",
     "combined",
     "copy_joins",
+    "filtered",
     "main_part",
     "pack",
     "reach_us",
     "unpack",
 ]
 
+type Key = tuple[str | None, ...]
+"""The key of a total, as in `Notification.key`."""
 FOREVER_US = 2**62
 _MAGIC = b"SDXPARTS"
 """Begins a saved state that has rebuilt states. A line of JSON follows, and then the core's saved states."""
@@ -65,9 +69,9 @@ class Settled(NamedTuple):
     """For an absence, the ids of the replayed requests that notify nobody. A late request can be due at any time."""
     uncertain_until_us: int = -FOREVER_US
     """Earlier absences may have had a partner that is not stored."""
-    silent_keys: set[tuple[str, ...]] | None = None
-    """For a new total, the keys that have passed the limit without a notification. Such a key may stay above the limit
-    for ever, so the main engine notifies once the documents since the registration pass the limit by themselves."""
+    past_keys: Collection[Key] | None = None
+    """For a new or edited total, the keys that the replayed documents have taken past the limit. `until_us` applies
+    only to these keys, since a new document may have an earlier timestamp."""
 
 
 @dataclass(slots=True)
@@ -112,9 +116,11 @@ class RebuiltState[E: _Engine]:
         times_us = (time_us for each in engine.stream_sets() for time_us in (each.watermark_us, each.next_deadline_us))
         return any(time_us is not None and time_us <= self.until_us for time_us in times_us)
 
-    def notifies(self, name: str, document_id: str, time_us: int) -> bool:
-        """Whether a result of one of its joins is news, given its last document and its time."""
+    def notifies(self, name: str, document_id: str, time_us: int, key: Key | None = None) -> bool:
+        """Whether a result of one of its joins is news, given its last document, its time and its key."""
         settled = self.joins[name]
+        if settled.past_keys is not None and key is not None and key not in settled.past_keys:
+            return True
         if settled.requests is None:
             return time_us > settled.until_us
         return document_id not in settled.requests or time_us > self.replayed_us + self.reach_us
@@ -129,11 +135,9 @@ class RebuiltState[E: _Engine]:
             *output.notifications.select(columns).to_pydict().values(), strict=True
         ):
             is_own = name in self.joins and time_us <= self.until_us and notification_id not in written
-            is_kept.append(is_own and self.notifies(name, documents[-1], time_us))
+            is_kept.append(is_own and self.notifies(name, documents[-1], time_us, tuple(key or ())))
             if is_kept[-1]:
                 self.answered_us = max(self.answered_us, time_us)
-            if is_own and (silent_keys := self.joins[name].silent_keys) is not None:
-                (silent_keys.discard if is_kept[-1] else silent_keys.add)(tuple(key or ()))
             is_uncertain = is_own and kind == "absence" and time_us < self.joins[name].uncertain_until_us
             marks.append(mark or ("before_start" if is_uncertain else None))
         table, errors = output.notifications, output.errors
@@ -141,7 +145,7 @@ class RebuiltState[E: _Engine]:
             table.schema.get_field_index("uncertainty"), "uncertainty", pa.array(marks, pa.string())
         )
         has_error = pc.or_(self._is_about(errors), pc.equal(errors["kind"], "state_limit"))
-        return _filtered(output._replace(notifications=table), pa.array(is_kept, pa.bool_()), has_error)
+        return filtered(output._replace(notifications=table), pa.array(is_kept, pa.bool_()), has_error)
 
     def other_part(self, output: JoinOutput) -> JoinOutput:
         """An output of the main engine, without the results that this state has taken over. Call `own_part` first."""
@@ -152,25 +156,14 @@ class RebuiltState[E: _Engine]:
         is_own = pc.and_(is_about, pc.less_equal(table["timestamp_us"], self.until_us))
         if self.until_us < FOREVER_US and (latest_us := pc.max(table["timestamp_us"].filter(is_about)).as_py()):
             self.answered_us = max(self.answered_us, latest_us if latest_us > self.until_us else -FOREVER_US)
-        is_kept = pc.or_(pc.invert(is_own), self._take_silent_keys(table))
-        return _filtered(output, is_kept, pc.invert(self._is_about(output.errors)))
-
-    def _take_silent_keys(self, table: pa.RecordBatch) -> pa.Array:
-        """Whether each notification of the main engine is the first for one of the `Settled.silent_keys`."""
-        is_first = [False] * table.num_rows
-        rows = pc.indices_nonzero(pc.and_(pc.equal(table["kind"], "total"), self._is_about(table)))
-        totals = table.select(["subscription_id", "key"]).take(rows)
-        for row, name, key in zip(rows.to_pylist(), *totals.to_pydict().values(), strict=True):
-            if (silent_keys := self.joins[name].silent_keys) and tuple(key or ()) in silent_keys:
-                silent_keys.remove(tuple(key or ()))
-                is_first[row] = True
-        return pa.array(is_first, pa.bool_())
+        return filtered(output, pc.invert(is_own), pc.invert(self._is_about(output.errors)))
 
     def _is_about(self, table: pa.RecordBatch) -> pa.Array:
         return pc.is_in(table["subscription_id"], pa.array(list(self.joins), pa.string()))
 
 
-def _filtered(output: JoinOutput, is_notified: pa.Array, has_error: pa.Array) -> JoinOutput:
+def filtered(output: JoinOutput, is_notified: pa.Array, has_error: pa.Array) -> JoinOutput:
+    """An output with some of its notifications and their derived documents, and with some of its errors."""
     notifications, derived = output.notifications.filter(is_notified), output.derived
     derived = derived.filter(pc.is_in(derived["document_id"], notifications["notification_id"]))
     return output._replace(notifications=notifications, derived=derived, errors=output.errors.filter(has_error))
@@ -284,5 +277,5 @@ def unpack[E: _Engine](
 def _from_json(settled: Settled) -> Settled:
     """Turn the lists of JSON into sets."""
     requests = None if settled.requests is None else frozenset(settled.requests)
-    silent_keys = None if settled.silent_keys is None else set(map(tuple, settled.silent_keys))
-    return settled._replace(requests=requests, silent_keys=silent_keys)
+    past_keys = None if settled.past_keys is None else frozenset(map(tuple, settled.past_keys))
+    return settled._replace(requests=requests, past_keys=past_keys)

@@ -6,37 +6,14 @@ from datetime import timedelta
 import pytest
 
 from sardonyx import Subscription
-from sardonyx.publishing.identity import content_id
-from sardonyx.service.accounts import tenants
 from sardonyx.service.console.listing.upload import _rebuild_joins
 from sardonyx.store import samples
-from sardonyx.store.scope import Tenant
 from tests.service.deadlines.conftest import UNSHIPPED, for_both_owners, order, ship
-
-
-def become(rig, tenant):
-    if tenant is not None:
-        streams = ("shop", "depot")
-        rig.run(tenants.put(rig.service, Tenant(tenant, streams, publish_streams=streams)))
-    rig.become(tenant)
-
-
-def upload(rig, *documents):
-    payloads = {document: document.payload.encode() for document in documents}
-    rows = [
-        samples.Sample(document.stream, content_id(payload), document.document_id, None, None, payload)
-        for document, payload in payloads.items()
-    ]
-    samples.add(rig.account.store, rig.account.scope, rows, rig.clock.now())
+from tests.service.deadlines.samples import become, finish_replay, upload
 
 
 def include(rig):
     rig.account.register(Subscription("watch", UNSHIPPED, "xscl"), replay=True, with_samples=True)
-
-
-def finish_replay(rig):
-    while rig.service.stages.joins.rebuild():
-        pass
 
 
 def start_replay(rig):

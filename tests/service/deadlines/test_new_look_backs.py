@@ -17,7 +17,6 @@ from tests.service.deadlines.conftest import (
     UNSHIPPED,
     at,
     for_both_owners,
-    on_both,
     order,
     payment,
     ship,
@@ -133,32 +132,6 @@ def test_earlier_documents_count_for_new_results_but_notify_nobody(rig):
     }
 
 
-@on_both
-def test_a_new_total_that_is_above_its_limit_notifies_once_when_the_new_documents_pass_it(rig):
-    rig.start()
-    rig.publish(payment("p0", 5000, 0), payment("p1", 1, 1))
-    rig.subscribe(SPENT)
-    rig.subscribe(SPENT.replace("sum(v) > 1000", "count() > 1"), "count")
-    rig.publish(payment("p2", 600, 10), payment("p3", 0, 80))
-    finish_replays(rig)
-    assert len(engine_of(rig).rebuilt) == 1
-    for number, seconds in enumerate(range(160, 1200, 80), 4):
-        if number in (4, 7):
-            rig.crash()
-            rig.start()
-        rig.publish(payment(f"p{number}", 600, seconds))
-    assert (rig.absent(), rig.absent("count")) == (["p4"], ["p3"])
-
-
-def test_a_new_average_is_not_notified_for_the_new_documents_alone(rig):
-    rig.start()
-    rig.publish(payment("p0", 1100, 0), payment("p1", 100, 1))
-    rig.subscribe(SPENT.replace("sum", "avg"))
-    rig.publish(payment("p2", 1100, 10), payment("p3", 100, 100), payment("p4", 9000, 110))
-    rig.idle(WAIT)
-    assert rig.absent() == ["p4"]
-
-
 def test_a_rebuilt_state_follows_a_registration_without_compiling_its_joins(rig):
     rig.start()
     rig.publish(order(0, 0))
@@ -238,15 +211,15 @@ def test_merging_changes_no_notification(past, stepwise, is_dated, tenant):
     rig.start()
     rig.become(tenant)
     rig.account.register_many([join(query, f"twin of {name}") for name, query in queries.items()])
-    waiting = list(queries)
+    waiting, orders = list(queries), []
     for step in range(90):
         rig.clock.move(timedelta(seconds=9))
         document = replace(draws.choice((order, ship))(draws.randrange(12), 0), document_id=str(step))
         rig.publish(replace(document, timestamp=rig.clock.now() if is_dated else None, arrival=rig.clock.now()))
+        if document.stream == "shop":
+            orders.append((step, document.payload, rig.clock.now()))
         if step >= 20 and step % 2 and waiting:
             rig.subscribe(queries[name := waiting.pop()], name)
-            if name.startswith("total"):
-                rig.account.register(join(queries[name], f"empty {name}"), replay=False)
             registered_at[name] = (step, rig.clock.now(), len(rig.told(f"twin of {name}")))
             while rig.account.is_rebuilding():
                 rig.service.stages.joins.rebuild()
@@ -264,12 +237,18 @@ def test_merging_changes_no_notification(past, stepwise, is_dated, tenant):
             expected = [told.document_id for told in twins if told.details.due >= moment]
         elif name.startswith("pairs"):
             expected = [told.document_id for told in twins[count:]]
+        elif name.startswith("look-back"):
+            expected = [told.document_id for told in twins if int(told.document_id) > step]
         else:
-            crossings = [told for told in twins if int(told.document_id) > step]
-            first_by_key = {}
-            for told in sorted([*crossings, *rig.told(f"empty {name}")], key=lambda told: int(told.document_id)):
-                first_by_key.setdefault(str(told.details.key), told)
-            expected = sorted({told.document_id for told in (*crossings, *first_by_key.values())}, key=int)
+            past = [entry for entry in orders if entry[0] <= step]
+            start = (past[-1][2] if is_dated else moment) - timedelta(seconds=int(name.split()[1]))
+            by_key = {}
+            for number, key, time in past:
+                by_key.setdefault(key, []).extend([number] if time >= start else [])
+            standing = sorted(numbers[-1] for numbers in by_key.values() if len(numbers) > 1)
+            assert sorted(map(int, rig.absent(name)[: len(standing)])) == standing
+            later = [told.document_id for told in twins if int(told.document_id) > step]
+            expected = rig.absent(name)[: len(standing)] + later
         assert rig.absent(name) == expected != [], name
 
 

@@ -159,7 +159,7 @@ def test_a_request_that_has_waited_in_a_source_is_uncertain_if_older_than_the_re
 
 @without_lateness
 @for_both_owners
-def test_replayed_pairs_and_totals_notify_nobody_but_count(rig, tenant):
+def test_replayed_documents_count_for_later_pairs_and_totals(rig, tenant):
     rig.start()
     rig.become(tenant)
     rig.subscribe(within(10, SHIPPED), "pairs")
@@ -167,11 +167,11 @@ def test_replayed_pairs_and_totals_notify_nobody_but_count(rig, tenant):
     rig.publish(order(1, 0), order(2, 0), payment("p1", 600, 1), payment("p2", 600, 2), ship(1, 30))
     rig.account.register_many([("pairs", SHIPPED, "xscl"), ("spent", SPENT, "xscl")])
     rig.idle(2 * GRACE)
-    assert rig.told("pairs") == rig.told("spent") == []
+    assert (rig.told("pairs"), [each.details.total for each in rig.told("spent")]) == ([], ["1200"])
     rig.subscribe(SPENT.replace("1000", "1500"), "spent")
     rig.publish(ship(2, 40), payment("p3", 600, 41))
     rig.idle(2 * GRACE)
-    assert (rig.absent("pairs"), [each.details.total for each in rig.told("spent")]) == (["s2"], ["1800"])
+    assert (rig.absent("pairs"), [each.details.total for each in rig.told("spent")]) == (["s2"], ["1200", "1800"])
 
 
 @without_lateness

@@ -18,7 +18,8 @@ from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined
 from sardonyx.joins.reception import Reception
-from sardonyx.model import Document, Subscription, to_microseconds
+from sardonyx.joins.undated import is_undated
+from sardonyx.model import Document, Stamp, Subscription, to_microseconds
 from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.references import Streams
 from sardonyx.service.accounts.backtesting import SHOWN, RowBatches, Select, alone, holding
@@ -51,11 +52,13 @@ def backtest(
     streams: Streams,
     *,
     with_samples: bool = True,
+    until: datetime | None = None,
 ) -> Backtest:
     """What a join would have notified, had it been registered before the newest stored documents of its streams.
 
-    Time ends at the largest timestamp. What other joins publish is left out. `select` applies an area to the document
-    of each notification. It stops at one of the `limits`. Raises `SubscriptionError`.
+    Time ends at the largest timestamp, or for undated documents at `until`. What other joins publish is left out.
+    `select` applies an area to the document of each notification. It stops at one of the `limits`. Raises
+    `SubscriptionError`.
     """
     index, settings = alone(queries, draft).index, queries.broker_settings or BrokerSettings()
     outline = outline_of(index, draft.subscription_id)
@@ -69,6 +72,7 @@ def backtest(
     tally = _Tally(index.last_block_stream(draft.subscription_id))
     blocks = _Blocks(draft, outline, settings)
     unreadable = UnreadableTally(index)
+    is_stamped: dict[str | None, bool] = {}
     while rows:
         if tally.tried and time.thread_time() > deadline:
             cut_short = "limits.backtest_seconds"
@@ -77,11 +81,14 @@ def backtest(
         with holding(row.size):
             # The document may have been stored before its stream got its present clock.
             (document,) = apply_clocks(streams, [_document(queries, row, row.document_id)])
+            is_stamped[document.stream] = isinstance(document.timestamp, Stamp) or is_undated(document, settings.joins)
             tally.add(engine.join(arrived := reception.receive([document], now)).objects(arrived))
             unreadable.add([replace(document, document_id=str(row.number))])
             blocks.add(document)
     if not rows and (clock_us := engine.clock_us) is not None:
         now_us = to_microseconds(now)
+        if until is not None and all(is_stamped.values()):
+            clock_us = max(clock_us, to_microseconds(until))
         # As by a clock, so that the upload time of a sample does not fire the deadlines of older, dated documents.
         stream_sets = [stream_set.stream_set_id for stream_set in engine.stream_sets()]
         while tally.add(engine.advance(clock_us + 1, now_us, (), _STEP, stream_sets).objects(now_us)) >= _STEP:

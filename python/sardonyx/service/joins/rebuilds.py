@@ -112,9 +112,8 @@ class Rebuilds:
             broker = self._deadlines.join_broker(owner := prefix_in(row.subscription_id) if row.is_isolated else "")
             extent = None if broker is None else broker.index.join_extent(row.subscription_id)
             position = None if is_new(row) else (row.document, row.advance, row.paused_document, row.paused_advance)
-            key = (
-                row.subscription if row.subscription in self._with_samples else (position, extent and tuple(extent[0]))
-            )
+            is_alone = row.subscription in self._with_samples or join_rebuilds.inclusion_of(row) is not None
+            key = row.subscription if is_alone else (position, extent and tuple(extent[0]))
             groups.setdefault(owner, {}).setdefault(key, []).append(row)
         owners = [owner for owner in dict.fromkeys([*self._due, *groups]) if owner in groups]
         self._due = {owner: next(iter(groups[owner].values())) for owner in owners}

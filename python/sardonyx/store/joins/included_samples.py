@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
@@ -20,6 +21,7 @@ from sardonyx.store.scope import Scope
 __all__ = [
     "IS_ORPHAN",
     "SAMPLE_ID",
+    "add",
     "as_document",
     "awaited_streams",
     "find",
@@ -28,6 +30,7 @@ __all__ = [
     "joins_among",
     "joins_awaiting",
     "joins_with",
+    "left_out",
     "number_in",
     "of_join",
     "read",
@@ -75,11 +78,32 @@ def include(connection: sa.Connection, scope: Scope, subscription_id: str, strea
     number = connection.scalar(sa.select(_subscription.number).filter_by(subscription_id=subscription_id))
     if number is None:  # the join was refused
         return
-    is_read = sa.true() if None in streams else _sample.stream.in_(streams)
-    rows = sa.select(sa.literal(number, sa.BigInteger), _sample.number).where(samples.is_listed(scope), is_read)
-    rows = rows.where(_sample.owner == scope.prefix)
+    rows = sa.select(sa.literal(number, sa.BigInteger), _sample.number).where(_can_include(scope, streams))
     connection.execute(sa.delete(tables.included_sample).filter_by(subscription=number))
     connection.execute(sa.insert(tables.included_sample).from_select(["subscription", "sample"], rows))
+
+
+def _can_include(scope: Scope, streams: Sequence[str | None]) -> sa.ColumnElement[bool]:
+    is_read = sa.true() if None in streams else _sample.stream.in_(streams)
+    return sa.and_(samples.is_listed(scope), is_read, _sample.owner == scope.prefix)
+
+
+def left_out(
+    connection: sa.Connection, scope: Scope, subscription: int, streams: Sequence[str | None], since: datetime
+) -> Sequence[int]:
+    """The numbers of a scope's own samples of some streams since a time, which the join with a number lacks."""
+    is_included = sa.exists().where(_included.subscription == subscription, _IS_STORED, _IS_IN_FORCE)
+    query = sa.select(_sample.number).where(_can_include(scope, streams), _sample.received_at >= since, ~is_included)
+    return connection.scalars(query).all()
+
+
+def add(connection: sa.Connection, subscription: int, numbers: Sequence[int]) -> None:
+    """Include samples that are `left_out`. Call it before `join_rebuilds.include`."""
+    is_left_behind = (_included.subscription == subscription) & ~_IS_IN_FORCE
+    connection.execute(sa.delete(tables.included_sample).where(is_left_behind))
+    if numbers:
+        rows = [{"subscription": subscription, "sample": number} for number in numbers]
+        connection.execute(sa.insert(tables.included_sample), rows)
 
 
 def of_join(connection: sa.Connection, subscription: int) -> Sequence[Any]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from sardonyx.model import from_microseconds, to_microseconds
+from sardonyx.model import Document, from_microseconds, to_microseconds
 from sardonyx.store import tables
 from sardonyx.store.db.database import may_rebuild
 from sardonyx.store.details import Details
@@ -18,6 +18,8 @@ from sardonyx.store.status import IS_PAUSED
 from sardonyx.subscriptions.tabular import FIELDS
 
 __all__ = [
+    "Extent",
+    "Inclusion",
     "beginning",
     "continuing",
     "due",
@@ -26,6 +28,8 @@ __all__ = [
     "finished",
     "forget",
     "has_paused",
+    "include",
+    "inclusion_of",
     "is_kept",
     "notified",
     "pause",
@@ -46,6 +50,28 @@ _DUE_IDS = sa.select(_subscription.subscription_id).where(_IS_DUE)
 _HAS_ANY = sa.select(sa.exists().select_from(tables.join_rebuild))
 _HAS_PAUSED = sa.select(sa.exists().where(_IS_OWN, _IS_KEPT))
 _LOGS = {"document": tables.document, "advance": tables.join_advance, "notification": tables.notification}
+
+
+class Extent(NamedTuple):
+    """Which of the documents that a replay reads count for a join."""
+
+    began_us: int | None = None
+    """Documents that arrived earlier do not count."""
+    lacked_samples: frozenset[int] = frozenset()
+    """The numbers of the samples that do not count."""
+
+    def has(self, number: int, document: Document) -> bool:
+        """Whether a document or sample counts."""
+        has_begun = not self.began_us or document.arrival is None or self.began_us <= to_microseconds(document.arrival)
+        return has_begun and number not in self.lacked_samples
+
+
+class Inclusion(NamedTuple):
+    """The user has included earlier documents in a running join."""
+
+    time_us: int
+    former: Extent
+    """What the join had until then."""
 
 
 def request(connection: sa.Connection, names: Sequence[str], *, are_new: bool = False) -> None:
@@ -79,6 +105,29 @@ def start_from_stored(connection: sa.Connection, names: Sequence[str], *, is_ser
         connection.execute(sa.delete(included).where(included.c.subscription.in_(numbers)))
     request(connection, names, are_new=True)
     _rewrite(connection, names, lambda _join, _numbers: {"began_us": None})
+
+
+def include(connection: sa.Connection, name: str, new_samples: Collection[int], now: datetime) -> None:
+    """Ask for a rebuild of a running join that reads all stored documents, and some samples that it has lacked."""
+
+    def included(join: Any, _newest: Mapping[str, int]) -> dict[str, Any]:
+        if join.former is None:  # its first replay is still due
+            return {"began_us": None}
+        earlier = inclusion_of(join)
+        began_us, lacked = Extent(join.began_us) if earlier is None else earlier.former
+        inclusion = [to_microseconds(now), began_us, sorted(lacked.union(new_samples))]
+        return {"began_us": None, "former": json.dumps(json.loads(join.former) | {"inclusion": inclusion})}
+
+    request(connection, [name])
+    _rewrite(connection, [name], included)
+
+
+def inclusion_of(rebuild: Any) -> Inclusion | None:
+    """For a row of `due`, what `include` has recorded; None if the rebuild has another cause."""
+    if rebuild.former is None or (inclusion := json.loads(rebuild.former).get("inclusion")) is None:
+        return None
+    time_us, began_us, lacked = inclusion
+    return Inclusion(time_us, Extent(began_us, frozenset(lacked)))
 
 
 def continuing(connection: sa.Connection, names: Sequence[str]) -> Iterator[dict[str, Any]]:

@@ -9,13 +9,14 @@ import unicodedata
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_text
+from sardonyx.service.rules.form.values import readings_of
 
 __all__ = ["Words"]
 
 _DASHES = re.compile("[\u2010-\u2015\u2212]")
 _ATTRIBUTE = re.compile(r' (?!xmlns[:=])[^ ="]+="([^"]*)"')
 """An attribute's value in canonical XML, where text has no quotation marks."""
-_AMOUNT = re.compile(r"-?[0-9]{1,3}(,[0-9]{3})*(\.[0-9]+)?")
+_LEADING_ZERO = re.compile(r"-?0[0-9]")
 
 
 def _folded(text: str) -> str:
@@ -23,10 +24,14 @@ def _folded(text: str) -> str:
 
 
 def _spellings(word: str) -> set[str]:
-    """The page shows 1200.5 as 1,200.50, so that spelling must find it."""
-    if not _AMOUNT.fullmatch(word):
+    """An amount may be typed as in the rule form, or as the page shows it: 1,200.50 finds 1200.5.
+
+    >>> sorted(_spellings("3.000,50")), sorted(_spellings("1,200")), _spellings("007")
+    (['3.000,50', '3000.5'], ['1,200', '1200'], {'007'})
+    """
+    if _LEADING_ZERO.match(word) or not (readings := readings_of(word)):
         return {word}
-    plain = word.replace(",", "")
+    plain = min(readings, key=len)  # of two readings, the one with a separator of thousands
     return {word, plain.removesuffix("0") if "." in plain else plain}
 
 

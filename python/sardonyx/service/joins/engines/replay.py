@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from itertools import groupby, islice, takewhile
 from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple
@@ -21,20 +22,31 @@ from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined, JoinOutput
 from sardonyx.joins.progress import InputProgress
-from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_joins, reach_us
+from sardonyx.joins.rebuilt import (
+    FOREVER_US,
+    Key,
+    RebuiltState,
+    Settled,
+    add_publishers,
+    as_table,
+    copy_joins,
+    reach_us,
+)
 from sardonyx.joins.reception import Reception
 from sardonyx.joins.undated import is_undated
 from sardonyx.model import Document, Stamp, from_microseconds, to_microseconds
 from sardonyx.service.joins.engines.join_state import JoinMemory, tenant_key
 from sardonyx.service.joins.engines.replayed_frontiers import HOLD, Delay, Frontiers, ReplayedFrontiers, frontiers_at
 from sardonyx.service.joins.engines.replayed_samples import ReplayedSamples
-from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_absences, settle_others
+from sardonyx.service.joins.engines.settling import EditTimes, PastResults, fire_all, settle_absences, settle_others
+from sardonyx.service.joins.engines.standing_totals import StandingTotals, Total, total_of
 from sardonyx.service.joins.engines.usable_documents import first_usable_arrival
 from sardonyx.settings import microseconds
 from sardonyx.store import Store, completeness
 from sardonyx.store.documents import runs
 from sardonyx.store.joins import join_advances, join_queue, join_rebuilds
 from sardonyx.store.joins.join_advances import Advance, Logged
+from sardonyx.store.joins.join_rebuilds import Extent
 from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.store.reading import history
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -71,13 +83,16 @@ class Replay:
 
     1. The documents before the edit are joined with the new and with the former queries. No time passes, so none of
        them is late.
-    2. The deadlines of both, and the log, show which results are no news (see `settling`).
+    2. The deadlines of both, and the log, show which results are no news (see `settling`). A total
+       notifies once for each key that is past its limit now, and was not before the edit (see `standing_totals`).
     3. The documents since the edit are joined in the order in which the owner's engine got them, and their pairs are
        written, unless the log has them. No deadline could fire meanwhile, so after an edit an undated reply among these
        documents counts even if it is too late for the new window (see `ReplayedFrontiers`).
 
     Resuming a join counts as an edit. The documents of the pause belong to the first step, so their pairs and totals
     notify nobody. But its deadlines have fired only up to the pause, and so all later ones are still open.
+
+    Including earlier documents counts as an edit too, whose former query gets only the documents that the join had.
 
     New joins need not have been registered together. The first registration then counts as the edit, and each later
     join is silent in the third step until its registration.
@@ -97,7 +112,9 @@ class Replay:
         dated_streams: Callable[[], Collection[str]],
         delays: Sequence[Delay],
     ) -> None:
-        """`rebuilds` are rows of `join_rebuilds.due`, whose joins the `broker` has. A join with samples comes alone.
+        """`rebuilds` are rows of `join_rebuilds.due`, whose joins the `broker` has.
+
+        A join with samples or with an `Inclusion` comes alone.
 
         `selective_streams` gives the streams of which only the documents that some subscription wanted are stored,
         and `dated_streams` the streams whose documents state their time. `delays` are the recorded outages.
@@ -119,6 +136,7 @@ class Replay:
         edited = (row.subscription_id for row in rebuilds if row.former is not None and row.paused_document is None)
         self._extended = {name for name in edited if _looks_back(self._engine, name) > _looks_back(self._former, name)}
         """The joins that look back only since their edit."""
+        self._inclusion = join_rebuilds.inclusion_of(self._edit)
         self._longest_us = max(self._reach_us, former_us)
         self._has_absences = any(each.has_absences for each in self._former.stream_sets())
         read = {stream for engine in self._engines for each in engine.stream_sets() for stream in each.streams}
@@ -201,7 +219,7 @@ class Replay:
         if self._engine.clock_us is None:  # without a document, no time has passed for these joins
             times = resumed = EditTimes(*[-FOREVER_US] * 4)
         settled_earlier = {name: Settled(each["until_us"], each["requests"]) for name, each in earlier.items()}
-        yield from self._settle(min([first, *self.samples.numbers[:1]]), times, resumed, settled_earlier)
+        yield from self._settle(first, times, resumed, settled_earlier)
         self.state.answered_us = times.open_from_us - 1
         last = yield from self._catch_up()
         self._reach_registrations(last + 1)
@@ -229,9 +247,11 @@ class Replay:
             is_same = not self.is_resumed and _wanted(self._engine.index, name) == _wanted(self._former.index, name)
             now_us = to_microseconds(self._memory.now())
             self._widened_us[name] = earlier_us.get(name, -FOREVER_US) if is_same else now_us
+            if self._inclusion is not None:
+                self._widened_us[name] = max(self._widened_us[name], self._inclusion.former.began_us or -FOREVER_US)
 
-    def _replay_past(self, first: int) -> Iterator[None]:
-        """Join the documents from a number on that the owner's engine had got before the edit."""
+    def _past(self, first: int) -> Iterator[_Stored | Advance]:
+        """The documents from a number on that the owner's engine had got before the edit, and its advances."""
         edit = self._edit
         tenant = tenant_key(self._owner)
         waiting = join_queue.unjoined(self._store, tenant)
@@ -244,8 +264,13 @@ class Replay:
             return number not in waiting and (since is None or (document.arrival or since) >= since)
 
         for step in self._history((first - 1, 0), (edit.document, edit.advance), is_past=True):
+            yield step if isinstance(step, Advance) else list(filter(is_joined, step))
+
+    def _replay_past(self, first: int) -> Iterator[None]:
+        """Give the `_past` to both engines."""
+        for step in self._past(first):
             if not isinstance(step, Advance):
-                for frontiers, stored in groupby(filter(is_joined, step), self._frontiers_of):
+                for frontiers, stored in groupby(step, self._frontiers_of):
                     self._frontiers.prepare(self._engines, frontiers)
                     self._join_past(list(stored), first)
             elif step.pause is not None and (self._has_absences or self._can_hold):
@@ -291,18 +316,22 @@ class Replay:
     ) -> Iterator[None]:
         """`resumed` has the times at the end of a pause, before which only requests that await a reply are news."""
         former = yield from fire_all(self._former)
+        former_index = self._former.index
+        oldest = min([first, *self.samples.numbers[:1]])
         self._former = trial = self._engine.new_engine()  # a copy, since firing empties the state
         copy_joins(self._engine.index, self._engine.index.ids().to_pylist(), trial.index)
         trial.restore(self._engine.save())
         new = yield from fire_all(trial)
         joins = {}
+        past: dict[str, PastResults] = {}
+        past_keys: dict[str, set[Key]] = {}
         self._former = trial = self._engine.new_engine()
         for row in self.rebuilds:
             outline = outline_of(self._engine.index, name := row.subscription_id)
             assert outline is not None
             is_timed = outline.needs_time or outline.reads_derived
             with self._store.reading() as connection:
-                reported, logged = join_rebuilds.notified(connection, row, first, is_timed=is_timed)
+                reported, logged = join_rebuilds.notified(connection, row, oldest, is_timed=is_timed)
             self._written.update(logged)
             for notification_id, number in logged.items():
                 self._written_for[name, number].add(notification_id)
@@ -310,25 +339,68 @@ class Replay:
             owes_nothing = self.is_resumed and not outline.awaits_replies
             owed = () if owes_nothing else former.get(name, ())
             own_times = resumed if owes_nothing else times
-            is_first_look_back = is_new(row) or name in self._extended
+            is_first_look_back = is_new(row) or name in self._extended or self._inclusion is not None
             if is_first_look_back and self._engine.clock_us is not None:
                 own_times = times._replace(passed_us=self._past_until_us(self._edit, outline, times.passed_us))
             given = (owed, new.get(name, ()), known, earlier.get(name, _UNSETTLED), own_times)
             settled = settle(*given) if is_timed else _UNSETTLED
-            if is_first_look_back and _holds_without_the_past(outline):
-                settled = settled._replace(silent_keys=set())
-            if row.document > self._edit.document:
-                self._unregistered.insert(0, (row, settled))
-            else:
-                joins[name] = settled
+            if outline.having is not None and not outline.reads_derived and self._is_changed(row, former_index):
+                past[name] = PastResults(owed, new.get(name, ()), logged.keys(), settled.until_us)
+                past_keys[name] = past[name].silent_keys()
+                settled = settled._replace(past_keys=past_keys[name])
+            joins[name] = settled
             yield
+        for name, key in (yield from self._report_standing_totals(first, former_index, past)):
+            past_keys[name].add(key)
+        later = [row for row in reversed(self.rebuilds) if row.document > self._edit.document]
+        self._unregistered = [(row, joins.pop(row.subscription_id)) for row in later]
         self.state.joins = joins
+
+    def _is_changed(self, row: Any, former_index: _core.Index) -> bool:
+        """Whether a join is new, or has another meaning or further documents than before."""
+        name = row.subscription_id
+        return self._inclusion is not None or former_index.join_meaning(name) != self._engine.index.join_meaning(name)
+
+    def _report_standing_totals(
+        self, first: int, former_index: _core.Index, past: Mapping[str, PastResults]
+    ) -> Generator[None, None, set[tuple[str, Key]]]:
+        """Write the totals that are past their limits, if that is news. Returns the id and key of each such total."""
+        rows = [row for row in self.rebuilds if (results := past.get(row.subscription_id)) and results.silent_keys()]
+        if not rows or (last_us := self._engine.clock_us) is None:
+            return set()
+        now_us = max(last_us, self._time_of_edit_us(self._edit))
+
+        def pages() -> Iterator[_Stored]:
+            for step in self._past(first):
+                stored = () if isinstance(step, Advance) else step
+                yield [stored[at] for at in self._memory.given_to(self._owner, [document for _, document in stored])]
+
+        def totals(index: _core.Index, extent: Extent | None = None) -> dict[str, Total]:
+            found = {
+                it.subscription_id: total_of(index, it.subscription_id, extent or Extent(it.began_us)) for it in rows
+            }
+            return {name: total for name, total in found.items() if total is not None}
+
+        standing = StandingTotals(self.broker, pages, last_us, now_us)
+        known = yield from standing.keys(former_index, totals(former_index, self._inclusion and self._inclusion.former))
+        for name, results in past.items():
+            known -= {(name, key) for key in results.owed_keys(now_us)}
+            known |= {(name, key) for key in results.notified_keys(now_us)}
+        index = self._engine.index
+        return (yield from standing.report(index, totals(index), known, self._written, partial(self._write, [], [])))
+
+    def _time_of_edit_us(self, row: Any) -> int:
+        """If the documents are undated, time has gone on since the last one; otherwise this is `-FOREVER_US`."""
+        if any(self.is_dated.values()):
+            return -FOREVER_US
+        edit_us = max(to_microseconds(row.changed_at), self._inclusion.time_us if self._inclusion else -FOREVER_US)
+        return min(edit_us, to_microseconds(self._memory.now()))
 
     def _past_until_us(self, row: Any, outline: JoinOutline, passed_us: int) -> int:
         """`EditTimes.passed_us` for a new join at its registration: its earlier results notify nobody."""
         clock_us = self._engine.clock_us or -FOREVER_US
-        if not any(self.is_dated.values()):  # time has gone on since the last document
-            clock_us = max(clock_us, min(map(to_microseconds, (row.changed_at, self._memory.now()))))
+        if not any(self.is_dated.values()):
+            clock_us = max(clock_us, self._time_of_edit_us(row))
             waiting_us = (delay.since_us for delay in self._delays if delay.until_us >= clock_us)
             passed_us = max(passed_us, min([clock_us, *waiting_us]))
         return passed_us if outline.awaits_replies else clock_us + int(outline.is_absence)
@@ -453,7 +525,11 @@ class Replay:
             self._note_dated(documents)
             routed = {*self._memory.given_to(self._owner, documents), *([0] if page[0][0] == first else ())}
             self.last_arrival = documents[max(routed)].arrival if routed else self.last_arrival
-            for engine, given in zip(self._engines, ([documents[at] for at in sorted(routed)], documents), strict=True):
+            extent = Extent() if self._inclusion is None else self._inclusion.former
+            for_former = [document for number, document in page if extent.has(number, document)]
+            for engine, given in zip(
+                self._engines, ([documents[at] for at in sorted(routed)], for_former), strict=True
+            ):
                 if given and len(engine.index):
                     engine.report_progress([InputProgress(None, None)])
                     output = engine.join(self._reception.receive(given, datetime.now(UTC)))
@@ -578,12 +654,6 @@ def is_new(rebuild: Any) -> bool:
 
 def _looks_back(engine: JoinEngine, name: str) -> bool:
     return (outline := outline_of(engine.index, name)) is not None and outline.looks_back
-
-
-def _holds_without_the_past(outline: JoinOutline) -> bool:
-    """Whether it is a total whose crossing by new documents alone is true. Earlier documents can refute an average."""
-    functions = {outline.aggregates[place][0] for place, _, _ in outline.comparisons}
-    return outline.having is not None and "avg" not in functions
 
 
 def _wanted(index: _core.Index, name: str) -> object:

@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from sardonyx.joins.engine import JoinEngine, Pause
-from sardonyx.joins.rebuilt import FOREVER_US, Settled
+from sardonyx.joins.rebuilt import FOREVER_US, Key, Settled
 from sardonyx.model import to_microseconds
 
-__all__ = ["EditTimes", "Result", "fire_all", "settle_absences", "settle_others"]
+__all__ = ["EditTimes", "PastResults", "Result", "fire_all", "settle_absences", "settle_others"]
 
 _STEP_RESULTS = 200
 
@@ -34,6 +34,32 @@ class Result(NamedTuple):
     document_id: str
     time_us: int
     notification_id: str
+    key: Key
+
+
+class PastResults(NamedTuple):
+    """The results of a total for the documents before its edit."""
+
+    former: Sequence[Result]
+    new: Sequence[Result]
+    logged: Collection[str]
+    """The ids of the notifications in the log."""
+    until_us: int
+    """`Settled.until_us`."""
+
+    def silent_keys(self) -> set[Key]:
+        """The keys with a result that notifies nobody."""
+        return {result.key for result in self.new if result.time_us <= self.until_us}
+
+    def owed_keys(self, now_us: int) -> set[Key]:
+        """The keys of which the former query was about to notify."""
+        unlogged = (result for result in self.former if result.notification_id not in self.logged)
+        return {result.key for result in unlogged if self.until_us < result.time_us <= now_us}
+
+    def notified_keys(self, now_us: int) -> set[Key]:
+        """The keys whose last result up to a time is in the log, or is about to be notified."""
+        last = {result.key: result for result in self.new if result.time_us <= now_us}
+        return {key for key, it in last.items() if it.time_us > self.until_us or it.notification_id in self.logged}
 
 
 def fire_all(engine: JoinEngine) -> Generator[None, None, dict[str, list[Result]]]:
@@ -45,9 +71,11 @@ def fire_all(engine: JoinEngine) -> Generator[None, None, dict[str, list[Result]
     engine.pause(now_us, Pause((), (), (), (), documents_follow=True))
     while count >= _STEP_RESULTS:
         output = engine.advance(FOREVER_US, now_us, limit=_STEP_RESULTS)
-        columns = output.notifications.select(["subscription_id", "document_ids", "timestamp_us", "notification_id"])
-        for name, documents, *fields in zip(*columns.to_pydict().values(), strict=True):
-            found.setdefault(name, []).append(Result(documents[-1], *fields))
+        columns = ["subscription_id", "document_ids", "timestamp_us", "notification_id", "key"]
+        for name, documents, time_us, notification_id, key in zip(
+            *output.notifications.select(columns).to_pydict().values(), strict=True
+        ):
+            found.setdefault(name, []).append(Result(documents[-1], time_us, notification_id, tuple(key or ())))
         count = output.row_count
         yield
     return found

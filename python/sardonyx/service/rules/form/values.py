@@ -8,7 +8,7 @@ from datetime import date
 
 from sardonyx.errors import InvalidFieldError
 
-__all__ = ["notations_in_document", "notations_of", "read_day", "read_number"]
+__all__ = ["notations_in_document", "notations_of", "read_day", "read_number", "readings_of"]
 
 _WRITTEN = {
     "1234.50": re.compile(r"-?(?:[0-9]+\.?[0-9]*|\.[0-9]+)"),
@@ -39,14 +39,23 @@ def notations_in_document(text: str) -> list[str]:
     return notations_of(text) or (list(_WRITTEN)[:1] if _OF_DOCUMENTS.fullmatch(text) else [])
 
 
+def readings_of(typed: str) -> list[str]:
+    """The plain decimal numbers that a text can mean, in the order of the notations.
+
+    >>> readings_of("3.000,50"), readings_of("3.000"), readings_of("R-17")
+    (['3000.50'], ['3.000', '3000'], [])
+    """
+    text = re.sub(r"[\s'’]", " ", typed.strip().removeprefix("+").replace("−", "-"))
+    return list(dict.fromkeys(_plain(text, each) for each in notations_of(text))) if len(text) <= _DIGITS else []
+
+
 def read_number(typed: str, what: str) -> tuple[str, str | None]:
     """A plain decimal number, and a note if the text has a second reading. Raises `InvalidFieldError`.
 
     >>> [read_number(each, "the amount")[0] for each in ("1,000", "1.000,50", "0,5", "1 000", "007", "-.5")]
     ['1000', '1000.50', '0.5', '1000', '7', '-0.5']
     """
-    text = re.sub(r"[\s'’]", " ", typed.strip().removeprefix("+").replace("−", "-"))
-    readings = list(dict.fromkeys(_plain(text, each) for each in notations_of(text))) if len(text) <= _DIGITS else []
+    readings = readings_of(typed)
     if not readings:
         given = f"“{typed[:_DIGITS]}” is no number" if typed else "type a number"
         raise InvalidFieldError(f"{what}: {given}; write it like 1000 or 12.50, without a unit")
