@@ -96,6 +96,8 @@ class FileReader:
     """Whether values outside the records are a dead letter, if `record` selects all children of the root."""
     is_whole: Callable[[Stream], bool] | None = None
     """Says by a look at its content that a file is one document, although there is a `record`."""
+    payload: str = "payload"
+    """The column that holds the documents in a Parquet or JSON Lines file."""
 
     @classmethod
     def of(

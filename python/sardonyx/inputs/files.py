@@ -179,6 +179,7 @@ def read_runs(
     """
     small_files = SmallFiles(stream, min(_SMALL_FILE_BYTES, reader.limits.document_bytes))
     are_unchanged, has_warned = reader.keeps_payloads, False
+    columns = rows.DEFAULT_COLUMNS if reader.payload == "payload" else rows.DocumentColumns(reader.payload)
     for name in names:
         if stop is not None and stop.is_set():
             return
@@ -198,18 +199,18 @@ def read_runs(
                 _LOG.warning("record, extract and dtd do not apply to tables such as %s: rows are read whole", name)
                 has_warned = True
             is_live = is_pipe and name.lower().endswith((".jsonl", ".ndjson")) and not os.path.isfile(name)
-            yield from _piped_rows(name, stream) if is_live else rows.read_runs(name, stream)
+            yield from _piped_rows(name, stream, columns) if is_live else rows.read_runs(name, stream, None, columns)
         else:
             yield from file_runs(name, stream, reader, warn, stop)
     yield from small_files.take()
 
 
-def _piped_rows(name: str, stream: str | None) -> Iterator[Run]:
+def _piped_rows(name: str, stream: str | None, columns: rows.DocumentColumns) -> Iterator[Run]:
     """The rows of JSON Lines from a named pipe, with its pauses."""
     try:
         with open(name, "rb") as file:
             lines = PipeLines(file)
-            for run in rows.read_runs(name, stream, cast("IO[bytes]", lines)):
+            for run in rows.read_runs(name, stream, cast("IO[bytes]", lines), columns):
                 yield run
                 if lines.is_paused():
                     yield Dump(name, stream, PAUSED)
