@@ -244,6 +244,8 @@ def with_hints(letter: DeadLetter, reader: FileReader) -> DeadLetter:
         message += "; if a DTD declares its text, name a local copy with --dtd"
     if reader.record is None and message.startswith("a second document element"):
         message += "; to read concatenated documents, use --record '*'"
+    if message.startswith("not a document: there is no payload") and reader.needs_records:
+        message += "; if another column holds the documents, name it with --payload"
     is_record = reader.record is not None and re.search(r"[#@]\d+$", letter.document_id or "")
     if is_record and letter.line is not None and letter.subscription_id is None:
         message += " (the position is relative to the record, not the file)"
