@@ -51,6 +51,12 @@ class _Queries:
     other_sql: str
     """The field `other`."""
 
+    @property
+    def specs(self) -> dict[str, dict[str, str]]:
+        """The `fields` as Sardonyx takes them. Some corpora have local times."""
+        zones = {"timestamp": {"time_zone": "UTC"}}
+        return {name: {"path": path, "type": kind, **zones.get(kind, {})} for name, (path, kind) in self.fields.items()}
+
 
 _PACKET = "/*/What/Param[@name = 'Packet_Type']"
 _PACKETS = ["46", "51", "61", "67", "83", "110", "111", "112", "128", "129"]
@@ -131,7 +137,7 @@ def _works(spark: SparkSession, name: str, folder: Path) -> dict[str, tuple[int,
         pairs = zip(ours, sorted(way(whole, queries).collect()), strict=True)
         different = [pair for pair in pairs if pair[0] != pair[1]]
         assert not different, f"the column and Spark's functions differ on {name}: {different}"
-    of_column = notification_rows(_column(frames["few"], queries, queries.fields), "m")
+    of_column = notification_rows(_column(frames["few"], queries, queries.specs), "m")
     of_read = _read(files["few"], queries).where("error IS NULL").withColumnRenamed("document_id", "id")
     compared = [
         sorted(rows.select("id", "subscription_id", *queries.fields).collect()) for rows in (of_column, of_read)
@@ -142,7 +148,7 @@ def _works(spark: SparkSession, name: str, folder: Path) -> dict[str, tuple[int,
     works = {
         _BATCH: ("all", partial(_match_batch, broker, tables["all"])),
         _IDLE: ("all", partial(_job, _idle(frames["all"]))),
-        _TYPED: ("all", partial(_job, _column(frames["all"], queries, queries.fields))),
+        _TYPED: ("all", partial(_job, _column(frames["all"], queries, queries.specs))),
         _READ: ("all", partial(_job, _read(files["all"], queries))),
         _FROM_XML: ("all", partial(_job, _from_xml(frames["all"], queries))),
     }
@@ -203,18 +209,18 @@ def _idle(documents: DataFrame) -> DataFrame:
     return documents.select("id", sf.arrow_udf(nothing, "int")("payload"))
 
 
-def _column(documents: DataFrame, queries: _Queries, fields: dict[str, tuple[str, str]] | None) -> DataFrame:
+def _column(documents: DataFrame, queries: _Queries, fields: dict[str, dict[str, str]] | None) -> DataFrame:
     return documents.select(
         "id", matcher(list(queries.filters.items()))("payload", document_id="id", fields=fields).alias("m")
     )
 
 
 def _read(file: Path, queries: _Queries) -> DataFrame:
-    return read(file, queries.fields, subscriptions=list(queries.filters.items()), document_id="id")
+    return read(file, queries.specs, subscriptions=list(queries.filters.items()), document_id="id")
 
 
 def _typed(documents: DataFrame, queries: _Queries) -> DataFrame:
-    return _column(documents, queries, queries.fields).select(
+    return _column(documents, queries, queries.specs).select(
         "id", sf.sort_array("m.notifications.subscription_id").alias("ids"), "m.fields.*"
     )
 

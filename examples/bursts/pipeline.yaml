@@ -4,7 +4,7 @@ subscriptions: subscriptions.yaml
 fields:
   mission: substring-before(/*/@ivorn, '#')
   trigger_id: {path: "/*/What/Param[@name = 'TrigID']/@value", type: bigint}
-  sent: {path: /*/Who/Date, type: timestamp}
+  sent: {path: /*/Who/Date, type: timestamp, time_zone: UTC}
   significance: {path: "/*/What/Param[@name = 'Burst_Signif']/@value", type: "decimal(8,2)"}
   right_ascension: {path: //Position2D/Value2/C1, type: double}
   declination: {path: //Position2D/Value2/C2, type: double}

@@ -634,7 +634,8 @@ class FieldReader:
     `ValueError(id, format, fault)`. `rescued` has the name of the rescued column, the URIs of each prefix, and whether
     namespaces are ignored; the filter of that column selects the nodes to ignore. `survey` is `rescued` or `exact`,
     with the ids of the fields whose types are tentative. With it, the errors also have rows of the kinds `feature` and
-    `detail`.
+    `detail`. By id, `cleanings` says whether strings are trimmed, which texts mean null, and whether times may lose
+    their digits below a microsecond.
     """
 
     def __new__(
@@ -644,6 +645,7 @@ class FieldReader:
         notations: Mapping[str, tuple[Sequence[str], TimeZone | None, str | None, str | None, bool]],
         rescued: tuple[str, Sequence[tuple[str, Sequence[str]]], bool] | None,
         survey: tuple[str, Sequence[str]] | None,
+        cleanings: Mapping[str, tuple[bool, Sequence[str], bool]] = ...,
     ) -> FieldReader: ...
     @staticmethod
     def spellings(text: str) -> list[str]:

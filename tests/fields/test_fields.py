@@ -100,7 +100,7 @@ def test_without_fields_or_documents() -> None:
         ("date", "18991231", date(1899, 12, 31)),
         ("timestamp", "2026-05-04T13:30:00.123456789+02:00", datetime(2026, 5, 4, 11, 30, 0, 123456, UTC)),
         ("timestamp", "Mon, 04 May 2026 13:30:00 CEST", datetime(2026, 5, 4, 11, 30, tzinfo=UTC)),
-        ("timestamp", "20260504133000", datetime(2026, 5, 4, 13, 30, tzinfo=UTC)),
+        ("timestamp_ntz", "20260504133000", datetime(2026, 5, 4, 13, 30)),
         ("timestamp_ntz", "20260504-13:30:00.250", datetime(2026, 5, 4, 13, 30, 0, 250000)),
         ("timestamp_ntz", "2026-05-04 13:30", datetime(2026, 5, 4, 13, 30)),
     ],
@@ -126,6 +126,8 @@ def test_values(kind: str, text: str, value: Any) -> None:
         ("float", "1e-60", "outside the range of float"),
         ("double", "inf", "is no number"),
         ("boolean", "yes", "is no boolean"),
+        ("timestamp", "2026-05-04T09:00:00", "has no time zone; give the field a time_zone"),
+        ("timestamp", "2026-05-04", "has no time zone"),
         ("date", "2026-02-30", "is no date"),
         ("date", "04/05/2026", "the day or the month may come first"),
         ("date", "2026-05-04T13:30:00Z", "has a time of day"),
@@ -292,7 +294,7 @@ def test_a_notation_is_for_texts_and_not_for_computed_values() -> None:
     ],
 )
 def test_a_format(form: str, text: str, value: str | None) -> None:
-    found, errors = read(f"<a>{text}</a>", "/a", {"type": "timestamp", "format": form})
+    found, errors = read(f"<a>{text}</a>", "/a", {"type": "timestamp", "format": form, "time_zone": "UTC"})
     assert found == (value and datetime.fromisoformat(value).replace(tzinfo=UTC))
     assert [f'the format "{form}"' in each["message"] for each in errors] == [True] * (value is None)
 
@@ -316,6 +318,11 @@ def test_a_time_zone_is_for_times_that_state_none() -> None:
     kind = {"type": "array<timestamp>", "time_zone": "-03:30"}
     document = "<r><a>2026-05-04T08:30</a><a>2026-05-04T12:00Z</a></r>"
     assert read(document, "/r/a", kind) == ([datetime(2026, 5, 4, 12, tzinfo=UTC)] * 2, [])
+
+
+def test_a_computed_local_time_needs_a_zone_too() -> None:
+    value, (error,) = read("<a>2026-05-04T09:00:00</a>", "xs:dateTime(/a)", "timestamp", language="xpath3")
+    assert (value, "has no time zone" in error["message"]) == (None, True)
 
 
 def test_the_current_time_is_the_arrival() -> None:

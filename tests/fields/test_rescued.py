@@ -296,7 +296,6 @@ def test_each_value_is_in_a_column_or_is_rescued(seed: int) -> None:
 @pytest.mark.parametrize(
     ("document", "fields", "values", "message"),
     [
-        (TWO_GROUPS, GROUP, ["5", "1"], "field 'fee': an element on the path repeats"),
         ("<a><n>Zed</n><c>9</c></a>", {"a": "/a"}, ["Zed9"], "field 'a': the texts of child elements were joined"),
         ("<a>0131</a>", {"a": ("/a", "int")}, [131], "field 'a': a number lost its leading zeros"),
     ],
@@ -311,6 +310,28 @@ def test_without_the_column_the_row_stays_and_gets_a_warning(
     for expected in (1, 0):
         tally.add(report.fields, report.errors, report.field_errors)
         assert len(tally.warnings()) == expected
+
+
+@pytest.mark.parametrize(
+    ("fields", "values", "refused"),
+    [
+        (GROUP, ["5", None], ["fee"]),
+        (GROUP | {"same": "/r/tx/fee"}, ["5", None, None], ["fee", "same"]),
+        (GROUP | {"fee": ("/r/tx/fee", "array<int>")}, ["5", None], ["fee"]),
+        (
+            {"r": {"each": "/r", "fields": {"amount": "tx/amount", "fee": "tx/fee"}}},
+            [[{"amount": "5", "fee": None}]],
+            ["r.fee"],
+        ),
+        ({name: (path, "array<int>") for name, path in GROUP.items()} | {"x": "/r/tx/x"}, [[5], [1], None], []),
+        ({"amount": "/r/tx[2]/amount", "fee": "/r/tx[fee]/fee"}, ["5", "1"], []),
+    ],
+)
+def test_without_the_column_a_value_of_another_element_is_refused(fields, values, refused) -> None:
+    report = Broker().match_batch([TWO_GROUPS], fields=fields)
+    assert list(report.fields.to_pylist()[0].values()) == values
+    assert report.field_errors["field"].to_pylist() == refused
+    assert all('"1" is in another <tx>' in letter.message for letter in report.dead_letters())
 
 
 def test_tallies_count_paths_without_positions() -> None:

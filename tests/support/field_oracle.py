@@ -14,12 +14,12 @@ NAMESPACES = {
     "cbc": "urn:oasis:names:specification:ubl:schema:xsd:CommonBasicComponents-2",
     "cac": "urn:oasis:names:specification:ubl:schema:xsd:CommonAggregateComponents-2",
 }
-FIELDS = {
+FIELDS: dict[str, Any] = {
     "root": ("local-name(/*)", "string"),
     "elements": ("count(//*)", "int"),
     "first text": ("(//*[not(*)][text()])[1]", "string"),
     "names": ("//cbc:Name | //*[local-name() = 'Nm' or local-name() = 'title'] | //tag/@v", "array<string>"),
-    "sent": ("/*/Who/Date", "timestamp"),
+    "sent": {"path": "/*/Who/Date", "type": "timestamp", "time_zone": "UTC"},
     "packet": ("/*/What/Param[@name = 'Packet_Type']/@value", "smallint"),
     "position": ("//Position2D/Value2/* | //node/@lat", "array<double>"),
     "is_test": ("/*/@role = 'test'", "boolean"),
@@ -54,7 +54,8 @@ _READERS: dict[str, Callable[[Any], Any]] = {
 def expected(document: bytes) -> dict[str, Any]:
     """The values of `FIELDS`."""
     tree, row = etree.fromstring(document, _PARSER).getroottree(), {}
-    for name, (path, kind) in FIELDS.items():
+    for name, spec in FIELDS.items():
+        path, kind = (spec["path"], spec["type"]) if isinstance(spec, dict) else spec
         found = tree.xpath(path, namespaces=NAMESPACES)
         read = _READERS[kind.removeprefix("array<").rstrip(">").partition("(")[0]]
         items = found if isinstance(found, list) else [found]

@@ -30,7 +30,6 @@ _FOUND_NULL = "found_null:"
 """The start of the key for a field whose path has found a nil or blank node, or one that was rescued."""
 DRAFT_AGAIN = "for columns, draft again from such documents with `sardonyx convert --save-fields`"
 _MISREADINGS = {
-    "merged_group": "an element on the path repeats, so one row has values from several of them; read it with each",
     "joined_texts": "the texts of child elements were joined into one; select one child, or confirm it with text: all",
     "leading_zeros": "a number lost its leading zeros; use the type string if it is a code",
 }

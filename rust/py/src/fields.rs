@@ -20,8 +20,8 @@ use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use sardonyx_core::fields::{
-    Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Survey, Table, Values,
-    spellings,
+    Cleaning, Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Survey, Table,
+    Values, spellings,
 };
 use sardonyx_document::timestamps::DateFormat;
 use sardonyx_query::ir::alternatives::namespace;
@@ -30,6 +30,9 @@ use std::sync::Arc;
 
 /// The formats of a field, its time zone, its decimal mark, its content, and whether it is a version.
 type GivenNotation = (Vec<String>, Option<TimeZone>, Option<char>, Option<String>, bool);
+
+/// Whether a field trims, its texts that mean null, and whether it truncates times.
+type GivenCleaning = (bool, Vec<String>, bool);
 
 /// The name of the rescued column, the URIs of each prefix, and whether namespaces are ignored.
 type GivenRescued = (String, Vec<(String, Vec<String>)>, bool);
@@ -45,17 +48,21 @@ pub(crate) struct FieldReader {
 #[pymethods]
 impl FieldReader {
     #[new]
+    #[pyo3(signature = (index, schema, notations, rescued, survey, cleanings = BTreeMap::new()))]
     fn new(
         index: &Index,
         schema: PyArrowType<Schema>,
         mut notations: BTreeMap<String, GivenNotation>,
         mut rescued: Option<GivenRescued>,
         survey: Option<(String, Vec<String>)>,
+        mut cleanings: BTreeMap<String, GivenCleaning>,
     ) -> PyResult<FieldReader> {
         let schema = Arc::new(schema.0);
         let mut named: Vec<_> =
             schema.fields().iter().map(|column| (column.name().clone(), column.data_type())).collect();
         let mut fields = Vec::new();
+        // A rescued column keeps the text of a local time.
+        let needs_zone = rescued.is_none();
         while let Some((name, kind)) = named.get(fields.len()).cloned() {
             let (kind, is_array) = match kind {
                 DataType::List(element) => (element.data_type(), true),
@@ -74,7 +81,9 @@ impl FieldReader {
                     scalar(kind).ok_or_else(|| PyTypeError::new_err(format!("no field has the type {kind}")))?;
                 let is_tentative = survey.as_ref().is_some_and(|(_, tentative)| tentative.contains(&name));
                 let given = notation(&name, notations.remove(&name).unwrap_or_default())?;
-                Kind::Scalar(scalar, Notation { is_tentative, ..given })
+                let (trims, null_values, truncates_times) = cleanings.remove(&name).unwrap_or_default();
+                let cleaning = Cleaning { trims, null_values, truncates_times };
+                Kind::Scalar(scalar, Notation { needs_zone, is_tentative, cleaning, ..given })
             };
             fields.push(Field { name, kind, is_array });
         }
@@ -109,7 +118,7 @@ fn notation(field: &str, (formats, time_zone, decimal_mark, content, is_version)
         time_zone: time_zone.map(|zone| zone.0),
         decimal_mark,
         is_version,
-        is_tentative: false,
+        ..Notation::default()
     })
 }
 
@@ -157,7 +166,6 @@ impl FieldReader {
     fn notes(&self, table: &Table) -> Vec<String> {
         let misreadings = table.misreadings.iter().map(|(field, misreading)| {
             let kind = match misreading {
-                Misreading::MergedGroup => "merged_group",
                 Misreading::JoinedTexts => "joined_texts",
                 Misreading::LeadingZeros => "leading_zeros",
                 Misreading::Unread => "unread",

@@ -133,10 +133,9 @@ impl Scalar {
             (None, [.., b'Z'] | [.., b'+' | b'-', _, _, b':', _, _] | [.., b' ', b'+' | b'-', _, _, _, _]) => true,
             _ => notation.written(text).is_some_and(|written| written.zone.is_some()),
         };
-        let is_cut = |(_, end): (&str, &str)| end.bytes().take_while(u8::is_ascii_digit).skip(6).any(|it| it != b'0');
         let has_time = || spells_time(text) || notation.written(text).is_some_and(|written| written.local % DAY != 0);
         !has_letter(&['H', 'h']).unwrap_or_else(has_time)
-            || (text.len() > "yyyyMMddHHmmss.SSSSSS".len() && text.rsplit_once('.').is_some_and(is_cut))
+            || (!notation.cleaning.truncates_times && spelling::has_nanoseconds(text))
             || (self == Scalar::Timestamp && notation.time_zone.is_none() && !has_zone())
     }
 
@@ -211,6 +210,9 @@ impl Scalar {
             (Scalar::Date, ..) if local % DAY != 0 => Err("has a time of day; use the type timestamp"),
             (Scalar::Date, ..) => Ok(local / DAY),
             (Scalar::LocalTimestamp, Some(_), _) => Err("has a time zone; use the type timestamp"),
+            (Scalar::Timestamp, None, None) if notation.needs_zone => {
+                Err("has no time zone; give the field a time_zone, such as UTC, or use the type timestamp_ntz")
+            }
             (_, None, Some(time_zone)) => Some(local - time_zone.offset_of(local, is_date).map_err(local_time_reason)?)
                 .filter(|instant| MOMENTS.contains(instant))
                 .ok_or("is no timestamp of the years 1 to 9999"),

@@ -28,7 +28,7 @@ pub use batch::{Batch, Place, Reader, Table};
 pub use cast::Scalar;
 pub use columns::{Column, Values};
 pub use first_nodes::{FirstNode, FirstNodes};
-pub use notation::{Content, Notation};
+pub use notation::{Cleaning, Content, Notation};
 pub use rescue::Prefixes;
 pub use spelling::spellings;
 pub use survey::Survey;
@@ -81,11 +81,9 @@ pub struct FieldError {
 }
 
 /// How a field has probably changed the meaning of a value, without an error. A rescued column prevents the
-/// first three.
+/// first two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Misreading {
-    /// The row has values from several elements of a group.
-    MergedGroup,
     /// A string joins the texts of child elements.
     JoinedTexts,
     /// A number has lost its leading zeros.

@@ -1,6 +1,6 @@
 //! What a node is beyond its string-value: a null, or several values.
 
-use sardonyx_document::{Document, Node, NodeId, NodeKind};
+use sardonyx_document::{Document, Name, Node, NodeId, NodeKind, XML_URI};
 use std::borrow::Cow;
 
 const XSI: &str = "http://www.w3.org/2001/XMLSchema-instance";
@@ -66,6 +66,22 @@ pub(super) fn only_text(document: &Document, id: NodeId) -> Option<NodeId> {
     let is_own_attribute = |node: &Node| node.kind == NodeKind::Attribute && node.parent == id;
     let is_first_child = node.last == id + 1 || is_own_attribute(document.node(node.last - 1));
     (is_first_child && document.node(node.last).kind == NodeKind::Text).then_some(node.last)
+}
+
+/// By node: whether it is under `xml:space="preserve"`. The result is empty if the document has no such attribute.
+pub(super) fn preserved_space(document: &Document) -> Vec<bool> {
+    let is_space = |name: &Name| &*name.local == "space" && &*name.uri == XML_URI;
+    if !document.names().iter().any(is_space) {
+        return Vec::new();
+    }
+    let mut is_preserved = vec![false; document.len()];
+    for (id, node) in (0..).zip(document.nodes()).skip(1) {
+        let stated = document.attributes(id).find(|attribute| is_space(document.name(*attribute)));
+        is_preserved[id as usize] = stated.map_or(is_preserved[node.parent as usize], |attribute| {
+            document.string_value(attribute).trim_ascii() == "preserve"
+        });
+    }
+    is_preserved
 }
 
 /// The attributes and children of an element.

@@ -37,21 +37,42 @@ pub struct Notation {
     pub content: Content,
     /// If there are any, the only forms of dates and times. The first that fits is taken.
     pub formats: Vec<DateFormat>,
-    /// The zone of times that state none, in place of UTC.
+    /// The zone of times that state none.
     pub time_zone: Option<TimeZone>,
+    /// Whether an instant that has no zone, and gets none from `time_zone`, is refused rather than taken for UTC.
+    pub needs_zone: bool,
     /// `.` or `,`. With it, digits may also be grouped.
     pub decimal_mark: Option<char>,
     /// Whether the values are versions, so that 2.9 and 2.90 differ.
     pub is_version: bool,
     /// Whether a draft might choose another type after further values, even if they fit this type.
     pub is_tentative: bool,
+    /// The changes to the texts of nodes that the field's author has accepted.
+    pub cleaning: Cleaning,
+}
+
+/// Changes to the text of a node that lose no value, so that the rescued column does not keep the original.
+#[derive(Clone, Debug, Default)]
+pub struct Cleaning {
+    /// Whether a string loses the white space around it, except under `xml:space="preserve"`.
+    pub trims: bool,
+    /// The texts that mean null, without surrounding white space.
+    pub null_values: Vec<String>,
+    /// Whether a time may lose its digits below a microsecond.
+    pub truncates_times: bool,
+}
+
+impl Cleaning {
+    pub(super) fn means_null(&self, text: &str) -> bool {
+        self.null_values.iter().any(|null| null == text.trim_ascii())
+    }
 }
 
 impl Notation {
     /// Whether the shortcuts for values in their usual form apply.
     pub(super) fn is_usual(&self) -> bool {
         let is_plain = self.formats.is_empty() && self.decimal_mark.is_none() && !self.is_version && !self.is_tentative;
-        is_plain && self.content.is_text() && self.content != Content::Xml
+        is_plain && self.cleaning.null_values.is_empty() && self.content.is_text() && self.content != Content::Xml
     }
 
     /// The local time and the zone of a text that a field of dates or times has accepted.
@@ -61,7 +82,7 @@ impl Notation {
 
     /// What of it applies to the numbers and times that XPath writes.
     pub(super) fn for_computed(&self) -> Notation {
-        Notation { time_zone: self.time_zone.clone(), ..Notation::default() }
+        Notation { time_zone: self.time_zone.clone(), needs_zone: self.needs_zone, ..Notation::default() }
     }
 }
 

@@ -210,8 +210,9 @@ impl PathTree {
         }
     }
 
-    /// The fields that read from a later element of a repeated group than another field does.
-    pub(super) fn merged_fields(&self, document: &Document, selections: &Selections) -> Vec<usize> {
+    /// The fields that read from a later element of a repeated group than another field does, each with the branch where
+    /// it ends and with an element of that group. Arrays alone may read from all elements.
+    pub(super) fn merged_fields(&self, document: &Document, selections: &Selections) -> Vec<(usize, usize, NodeId)> {
         // A field that is no array fails if it selects several nodes.
         let has_value =
             |end: usize| selections[end].len() == 1 || !(selections[end].is_empty() || self.0[end].ends_single);
@@ -220,12 +221,13 @@ impl PathTree {
             let fields = || group.fields.iter().filter(|(_, end)| has_value(*end));
             let last =
                 end_of_first_element(document, &selections[number], fields().map(|(_, end)| &selections[*end][0]));
-            if last.is_some() && fields().count() > 1 {
-                merged.extend(
-                    fields().filter(|(_, end)| selections[*end].last() > last.as_ref()).map(|(field, _)| field),
-                );
+            if last.is_some() && fields().count() > 1 && fields().any(|(_, end)| self.0[*end].ends_single) {
+                let later = fields().filter(|(_, end)| selections[*end].last() > last.as_ref());
+                merged.extend(later.map(|(field, end)| (*field, *end, selections[number][1])));
             }
         }
+        merged.sort_by_key(|(field, ..)| *field);
+        merged.dedup_by_key(|(field, ..)| *field);
         merged
     }
 

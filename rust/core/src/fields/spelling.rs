@@ -3,7 +3,7 @@
 use super::{Kind, Notation, Scalar};
 
 /// The name of each bit, from the lowest.
-const NAMES: [&str; 6] = ["offset", "comma", "grouped", "point", "tenth", "padded_tenth"];
+const NAMES: [&str; 7] = ["offset", "comma", "grouped", "point", "tenth", "padded_tenth", "nanoseconds"];
 /// A time or date in another zone than UTC.
 const OFFSET: u8 = 1;
 /// A number with a decimal comma.
@@ -16,8 +16,10 @@ const POINT: u8 = 1 << 3;
 const TENTH: u8 = 1 << 4;
 /// A number such as 3.10.
 const PADDED_TENTH: u8 = 1 << 5;
+/// A time with digits below a microsecond. No time in its usual form has these, so [`find`] does not look for them.
+pub(super) const NANOSECONDS: u8 = 1 << 6;
 
-/// The names of the spellings of a number or time without surrounding white space.
+/// The names of the spellings of a number or time without surrounding white space, except `nanoseconds`.
 pub fn spellings(text: &str) -> impl Iterator<Item = &'static str> + use<> {
     names(of_number(text.as_bytes()) | of_time(text.as_bytes(), &Notation::default()))
 }
@@ -32,6 +34,8 @@ pub(super) fn wanted(kind: &Kind) -> u8 {
         Kind::Scalar(Scalar::String, _) | Kind::Rescued(_) => COMMA,
         Kind::Scalar(Scalar::Integer(_), _) => GROUPED,
         Kind::Scalar(Scalar::Decimal(..) | Scalar::Float | Scalar::Double, _) => GROUPED | POINT | TENTH | PADDED_TENTH,
+        Kind::Scalar(Scalar::Timestamp, notation) if notation.cleaning.truncates_times => OFFSET | NANOSECONDS,
+        Kind::Scalar(Scalar::LocalTimestamp, notation) if notation.cleaning.truncates_times => NANOSECONDS,
         Kind::Scalar(Scalar::Date | Scalar::Timestamp, _) => OFFSET,
         _ => 0,
     }
@@ -40,7 +44,7 @@ pub(super) fn wanted(kind: &Kind) -> u8 {
 /// Returns the `wanted` spellings that occur in a field's text.
 #[inline(always)]
 pub(super) fn find(wanted: u8, text: &[u8], kind: &Kind) -> u8 {
-    match (wanted, text, kind) {
+    match (wanted & !NANOSECONDS, text, kind) {
         (0, ..) => 0,
         (OFFSET, _, Kind::Scalar(_, notation)) => of_time(text.trim_ascii(), notation),
         (_, [b'A'..=u8::MAX, ..], _) => 0,
@@ -59,6 +63,12 @@ fn of_time(text: &[u8], notation: &Notation) -> u8 {
     };
     let offset = || notation.written(str::from_utf8(text).ok()?)?.zone;
     if has_no_offset || offset().unwrap_or(0) == 0 { 0 } else { OFFSET }
+}
+
+/// Whether a time has other digits than 0 after its sixth decimal place.
+pub(super) fn has_nanoseconds(time: &str) -> bool {
+    let has_more = |(_, end): (&str, &str)| end.bytes().take_while(u8::is_ascii_digit).skip(6).any(|it| it != b'0');
+    time.len() > "yyyyMMddHHmmss.SSSSSS".len() && time.rsplit_once('.').is_some_and(has_more)
 }
 
 fn of_number(text: &[u8]) -> u8 {

@@ -93,6 +93,8 @@ struct Reading<'d> {
     changed_values: usize,
     /// Whether there is mixed content, a struct from an empty element, or an unread blank.
     has_unusual_content: bool,
+    /// The result of [`nodes::preserved_space`], once a value needs trimming.
+    preserved_space: Option<Vec<bool>>,
     limits: Limits,
     /// By field; empty until a member needs it.
     kept: Vec<Kept<'d>>,
@@ -130,6 +132,7 @@ pub(super) fn append_row(
         features: &mut table.features,
         changed_values: 0,
         has_unusual_content: false,
+        preserved_space: None,
         limits,
         kept: Vec::new(),
         cost: 0,
@@ -289,10 +292,25 @@ impl<'d> Reading<'d> {
         if pass.has_repeated_group && self.fields.rescued.is_some() {
             tree.separate_groups(self.document, &mut selections);
         } else if pass.has_repeated_group {
-            let merged = tree.merged_fields(self.document, &selections);
-            self.misreadings.extend(merged.into_iter().map(|field| (field, Misreading::MergedGroup)));
+            self.refuse_merged(&tree.merged_fields(self.document, &selections), &mut selections);
         }
         (selections, pass.visits)
+    }
+
+    /// Reports the fields whose values are in another element than the rest of their row, and leaves them no nodes.
+    #[cold]
+    fn refuse_merged(&mut self, merged: &[(usize, usize, NodeId)], selections: &mut Selections) {
+        for (field, branch, element) in merged {
+            let value = start_of(self.document.string_value(selections[*branch][selections[*branch].len() - 1]));
+            let name = start_of(&self.document.name(*element).local);
+            let reason = format!(
+                "{value:?} is in another <{name}> than the other values of its row; read the elements with each, or \
+                 select one, as in {name}[1]"
+            );
+            self.bytes_left = self.bytes_left.saturating_sub(reason.len() as u64);
+            self.report(*field, Some(value), "cast", &reason);
+        }
+        merged.iter().for_each(|(_, branch, _)| selections[*branch].clear());
     }
 
     /// Stores a struct with these members.

@@ -41,12 +41,17 @@ impl<'d> Reading<'d> {
         row: usize,
     ) -> bool {
         let Some(value) = nodes::only_text(self.document, node) else { return false };
-        let text = self.document.value_bytes(value);
+        let mut text = self.document.value_bytes(value);
         let Some(bytes_left) = self.bytes_left.checked_sub(text.len() as u64) else { return false };
         if matches!(scalar, Scalar::String) {
-            let may_be_nil = value > node + 1 && text.first().is_some_and(u8::is_ascii_whitespace);
-            if may_be_nil {
-                return false;
+            if is_padded(text) {
+                let may_be_nil = value > node + 1 && text[0].is_ascii_whitespace();
+                if may_be_nil {
+                    return false;
+                }
+                if self.trims(field, node) {
+                    text = text.trim_ascii();
+                }
             }
             column.set_text(row, text);
         } else {
@@ -59,6 +64,15 @@ impl<'d> Reading<'d> {
             self.check_spellings(field, text);
         }
         true
+    }
+
+    /// Whether a field trims the string of this node.
+    #[inline(never)]
+    fn trims(&mut self, field: usize, node: NodeId) -> bool {
+        let document = self.document;
+        matches!(&self.fields.fields[field].kind, Kind::Scalar(_, notation) if notation.cleaning.trims)
+            && self.preserved_space.get_or_insert_with(|| nodes::preserved_space(document)).get(node as usize)
+                != Some(&true)
     }
 
     /// Reports a stored text if it is the first of its field with some spelling.
@@ -98,19 +112,29 @@ impl<'d> Reading<'d> {
             _ if notation.content == Content::Xml => refused("is a computed value, but the type xml needs nodes")?,
             _ => item.text(self.document).into(),
         };
+        if notation.cleaning.means_null(&text)
+            && let Some(node) = item.node()
+        {
+            self.mark_content(node, notation.content);
+            return Err(Unstored::Null);
+        }
         self.take_bytes(text.len())?;
         if self.fields.survey == Some(Survey::Exact) && (notation.is_tentative || scalar != Scalar::String) {
             let shape = if notation.is_tentative { survey::tentative_shape } else { survey::shape };
             self.report_feature(number, (0, shape(&text)));
         }
         if scalar == Scalar::String {
-            column.set_text(row, text.as_bytes());
+            let trims = is_padded(text.as_bytes()) && item.node().is_some_and(|node| self.trims(number, node));
+            column.set_text(row, if trims { text.trim_ascii() } else { &text }.as_bytes());
         } else {
             let cast = match item {
                 Selected::Typed(_) => scalar.cast(&text, &notation.for_computed()),
                 _ => scalar.cast(&text, notation),
             };
             column.set_number(row, cast.map_err(Unstored::Refused)?.ok_or(Unstored::Null)?);
+            if self.scratch.wanted_spellings[number] & spelling::NANOSECONDS != 0 && spelling::has_nanoseconds(&text) {
+                self.report_spellings(number, spelling::NANOSECONDS, text.as_bytes());
+            }
         }
         self.check_spellings(number, text.as_bytes());
         let Some(node) = item.node() else { return Ok(()) };
@@ -219,6 +243,12 @@ impl<'d> Reading<'d> {
         let added = self.scratch.misfits.len() - before;
         self.take_bytes(added * size_of::<NodeId>()).map(|()| added > 0)
     }
+}
+
+/// Whether a text may begin or end with white space.
+#[inline(always)]
+fn is_padded(text: &[u8]) -> bool {
+    text.first().zip(text.last()).is_some_and(|(first, last)| *first.min(last) <= b' ')
 }
 
 /// Visits a node, and the nodes inside it that this content is made of.
