@@ -18,6 +18,8 @@ from sardonyx.store.db import schema
 migrate = schema._upgrade
 """The real migrations."""
 BACK_TO_0031 = (
+    "DROP INDEX sardonyx_unregistered_id",
+    "ALTER TABLE unregistered DROP COLUMN display_name",
     "ALTER TABLE notification DROP COLUMN issued_id",
     "ALTER TABLE document DROP COLUMN place",
     "ALTER TABLE endpoint DROP COLUMN with_document",

@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["Schedule", "time_zones", "zone_named"]
+__all__ = ["Schedule", "full_hours", "is_hourly", "time_zones", "zone_named"]
 
 _MOST_DIGESTS = 24
 _TIME = re.compile(r"\s*([01]?[0-9]|2[0-3]):([0-5][0-9])\s*")
@@ -43,6 +43,32 @@ def _time(field: str, text: str) -> time:
     return time(int(found[1]), int(found[2]))
 
 
+def _quiet_period(quiet_hours: str) -> tuple[time, time]:
+    ends = [_time("quiet_hours", each) for each in re.split("[-–]", quiet_hours, maxsplit=1)]
+    if len(set(ends)) != 2:
+        raise SettingsError(f"quiet_hours is {quiet_hours[:100]!r}; give two different times, as in 22:00-07:00")
+    return ends[0], ends[1]
+
+
+def _is_within(moment: time, start: time, end: time) -> bool:
+    return (start <= moment < end) if start < end else not (end <= moment < start)
+
+
+def full_hours(quiet_hours: str | None) -> list[str]:
+    """The `digest_at` of an hourly digest: each full hour that is not quiet. Raises `SettingsError`.
+
+    >>> full_hours("11:30-08:30")
+    ['09:00', '10:00', '11:00']
+    """
+    period = None if quiet_hours is None else _quiet_period(quiet_hours)
+    return [f"{hour:02}:00" for hour in range(24) if period is None or not _is_within(time(hour), *period)]
+
+
+def is_hourly(digest_at: Sequence[str], quiet_hours: str | None) -> bool:
+    """Whether the stored schedule of an endpoint is that of `full_hours`."""
+    return len(digest_at) > 1 and list(digest_at) == full_hours(quiet_hours)
+
+
 @dataclass(frozen=True, slots=True)
 class Schedule:
     """When an endpoint gets messages. Immutable.
@@ -68,12 +94,9 @@ class Schedule:
             raise SettingsError(f"digest_at has {len(times)} times; the most is {_MOST_DIGESTS}")
         if quiet_hours is None:
             return cls(zone_named(time_zone), times)
-        ends = [_time("quiet_hours", each) for each in re.split("[-–]", quiet_hours, maxsplit=1)]
-        if len(set(ends)) != 2:
-            raise SettingsError(f"quiet_hours is {quiet_hours[:100]!r}; give two different times, as in 22:00-07:00")
-        start, end = ends
+        start, end = _quiet_period(quiet_hours)
         for each in times:
-            if (start <= each < end) if start < end else not (end <= each < start):
+            if _is_within(each, start, end):
                 raise SettingsError(f"the digest at {each:%H:%M} lies in the quiet hours; change either of them")
         return cls(zone_named(time_zone), times, (start, end))
 

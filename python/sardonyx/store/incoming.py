@@ -73,8 +73,9 @@ class Incoming:
         )
         self._keep_replaced = keeping_delayed(is_incoming)
         self._upsert = self._upsert_statement()
-        found = sa.select(_NEW_VERSION, _known.number, _known.subscription_id).where(is_incoming)
-        self._record = sa.insert(tables.unregistered).from_select(["version", "subscription", "subscription_id"], found)
+        found = sa.select(_NEW_VERSION, *_known["number", "subscription_id", "display_name"]).where(is_incoming)
+        recorded_columns = ["version", "subscription", "subscription_id", "display_name"]
+        self._record = sa.insert(tables.unregistered).from_select(recorded_columns, found)
         recorded = sa.select(_gone.subscription_id).where(_gone.version == _NEW_VERSION)
         self._absent = sa.select(own.subscription_id).where(own.subscription_id.not_in(recorded))
         self._clear = sa.delete(self.table)

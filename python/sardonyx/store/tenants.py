@@ -202,6 +202,8 @@ def delete_history(database: Database, scope: Scope) -> None:
     with database.writing() as connection:
         for table in (tables.former_subscription, tables.held_notification, tables.suppressed):
             connection.execute(sa.delete(table).where(scope.owns(table.c.subscription_id)))
+        gone = tables.unregistered
+        connection.execute(sa.update(gone).where(scope.owns(gone.c.subscription_id)).values(display_name=None))
         # A log that ends before a reader's cursor would pass for a restored one.
         is_last = (_notification.number == last) & scope.owns(_notification.subscription_id)
         blank = dict.fromkeys(("document", "result", "endpoint", "details"))

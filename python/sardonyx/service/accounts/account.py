@@ -75,6 +75,7 @@ from sardonyx.store.reference_data.admission import NO_AREA
 from sardonyx.store.scope import NOTICES, Scope
 from sardonyx.store.service.keys import Key
 from sardonyx.store.service.maintenance import retention
+from sardonyx.store.service.delivery import backlog
 from sardonyx.store.status import Status, rename, set_links
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy, lock_subscriptions
 from sardonyx.store.tenants import Holdings
@@ -372,14 +373,15 @@ class Account(Queries):
         delay = definition.delay
         status = replace(definition.status, at=self.clock.now())
         if known is not None and status.display_name is None:
-            status = replace(status, display_name=name_after_edit(known, subscription))
+            status = replace(status, display_name=name_after_edit(self, known, subscription))
         keeps_state = known is not None and status.paused in (None, known.paused)
         if known is not None and keeps_state and known.is_the_same(subscription, wishes, delay):
             return self._set_status(known, status, unchanged)
         before_commit = self._including_samples(known, subscription) if replay and with_samples else None
         if self.quotas is not None and (documents := backtesting.over_budget(self, subscription)):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
-        if known is not None and known.delay_seconds is not None and delay is None:
+        loses_delay = known is not None and known.delay_seconds is not None and delay is None
+        if loses_delay:
             self._publishing.delayed.catch_up()  # or the next publisher would wait for that
         is_replayed = known is not None and subscription.language == "xscl" and self.keeps_state_in_pause(known)
         mover = Mover(self.stages)
@@ -392,6 +394,8 @@ class Account(Queries):
         self.stages.tenants.strikes.forgive(self.scope.stored(name))
         self._publishing.refresh()
         mover.finish()
+        if loses_delay:
+            backlog.release(self.store, self.scope.stored(name))
         warnings = [*report.warnings]
         if known is not None and not (is_replayed and self.awaits_replies(subscription)):
             if subscription.language == "xscl" and not (is_replayed or known.is_active):
@@ -737,11 +741,11 @@ class Account(Queries):
 
     def make_feed_key(self, subscription_id: str) -> str:
         """Create a key that reads one subscription's feed. Raises `UnknownSubscriptionError` and `QuotaError`."""
-        if self.subscription(subscription_id) is None:
+        if (known := self.subscription(subscription_id)) is None:
             raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
         name, most = self.scope.stored(subscription_id), None if self.quotas is None else self.quotas.keys
         return self.stages.keys.make(
-            f"feed of {subscription_id}", ["read"], None, name, tenant=self.tenant_id, most=most
+            f"feed of {known.shown_name}", ["read"], None, name, tenant=self.tenant_id, most=most
         )
 
     def revoke_key(self, number: int) -> bool:

@@ -1,4 +1,4 @@
-"""Looking after a subscription: pause, resume and rename it. Each is a change for `Account.edit`."""
+"""Looking after a subscription: pause, resume, rename and remove it. Each is a change for `Account.edit`."""
 
 from __future__ import annotations
 
@@ -7,15 +7,17 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from sardonyx.errors import SubscriptionError
+from sardonyx.errors import InvalidFieldError, SubscriptionError
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone
 from sardonyx.service.accounts.changes import Change, Definition, existing
 from sardonyx.service.accounts.moving import on_new_thread
+from sardonyx.service.accounts.names import require_free
 from sardonyx.store.records import Registered, StoredSubscription
+from sardonyx.store.service.delivery import backlog
 from sardonyx.store.status import Status
 
-__all__ = ["edit", "losses_by_pause", "pause", "rename", "require", "resume"]
+__all__ = ["edit", "losses_by_pause", "pause", "remove_and_discard", "rename", "require", "resume", "waiting_count"]
 
 
 def require(account: Account, subscription_id: str) -> StoredSubscription:
@@ -70,9 +72,33 @@ def resume(account: Account, subscription_id: str, *, may_publish: bool = True) 
 
 
 def rename(account: Account, subscription_id: str, name: str) -> None:
-    """Give a subscription a display name; an empty one shows its id again. It blocks. Raises `InvalidFieldError`."""
-    name = name.strip()
-    account.edit(subscription_id, lambda _: Status("" if name == subscription_id else name))
+    """Give a subscription a name that no other has. It blocks. Raises `InvalidFieldError`."""
+    if not (name := name.strip()):
+        raise InvalidFieldError("type a name")
+    if name != require(account, subscription_id).shown_name:
+        require_free(account, name, subscription_id)
+        account.edit(subscription_id, lambda _: Status("" if name == subscription_id else name))
+
+
+def waiting_count(account: Account, subscription_id: str) -> int:
+    """How many of a subscription's notifications are still to be delivered, counted up to 10,000. It blocks."""
+    return backlog.waiting(account.store, account.scope.stored(subscription_id)).total()
+
+
+def remove_and_discard(account: Account, subscription_id: str) -> None:
+    """Remove a subscription, and deliver none of its waiting notifications.
+
+    It blocks, and waits for the event loop, as `Account.edit` may. Raises `UnknownSubscriptionError`.
+    """
+    stored_id = account.scope.stored(subscription_id)
+    current = account.scope.stored(require(account, subscription_id).endpoint)
+    endpoint_ids = sorted(filter(None, {current, *backlog.waiting(account.store, stored_id)}))
+
+    def remove() -> None:
+        account.unregister(subscription_id)
+        backlog.discard(account.store, stored_id, endpoint_ids)
+
+    account.stages.delivery.while_stopped(endpoint_ids, remove)
 
 
 async def edit(account: Account, subscription_id: str, change: Change, **options: Any) -> Registered:

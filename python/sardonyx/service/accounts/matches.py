@@ -78,7 +78,7 @@ def match_page(
     @cache
     def describe(name: str) -> tuple[str, tuple[str, ...]]:
         if (known := account.subscription(name)) is None:
-            return name, ()
+            return account.shown_name(name), ()
         stored = known.subscription
         return known.shown_name, searches_in(stored.query, stored.language, stored.namespaces)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import Annotated, Any, NamedTuple
@@ -11,10 +12,12 @@ from urllib.parse import quote
 from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
+from sardonyx.errors import SubscriptionError
 from sardonyx.model import Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import notices
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.backtesting import alone
 from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.console.charts import RangeName, TimeAxis, axis_of
 from sardonyx.service.console.faults import RECENT, faults_of
@@ -40,6 +43,8 @@ from sardonyx.store.service.matches import last_matches
 __all__ = ["Row", "router", "rows_of"]
 
 _ROWS = 50
+_CANDIDATES = 1000
+"""Subscriptions that one page of a search considers."""
 
 
 class Row(NamedTuple):
@@ -118,6 +123,47 @@ def _sentence_of(account: Account, known: StoredSubscription) -> str | None:
     return None if (rule := rule_of(account, known)) is None else rule.sentence
 
 
+def _shows(account: Account, known: StoredSubscription, text: str) -> bool:
+    """Whether an alert's row contains a text. It does not show the query that a form has made, nor a renamed id."""
+    alert = alert_of(account, known)
+    shown = (_sentence_of(account, known) or known.subscription.query) if alert is None else alert.words
+    return text.lower() in f"{known.shown_name} {shown}".lower()
+
+
+def _reads(account: Account, known: StoredSubscription, stream: str) -> bool:
+    """Whether a subscription gets the documents of a stream."""
+    subscription = known.subscription
+    if subscription.language == "xscl":
+        with suppress(SubscriptionError):  # a limit may have been lowered since
+            if outline := alone(account, subscription).index.join_outline(subscription.subscription_id):
+                return outline["streams"] is None or stream in outline["streams"]
+    return subscription.stream in (None, stream)
+
+
+def _page(
+    account: Account, text: str, stream: str, after: int, *, only_stopped: bool
+) -> tuple[list[StoredSubscription], int | None]:
+    """The alerts of one page, and the `after` of the next page if there may be one."""
+    found: list[StoredSubscription] = []
+    for _ in range(_CANDIDATES // _ROWS):
+        parts = account.subscription_parts(
+            text, stream=stream or None, after=after, limit=_ROWS + 1,
+            only_suspended=only_stopped, only_paused=only_stopped, with_possible_readers=True,
+        )  # fmt: skip
+        candidates, is_last = next(parts)
+        for known in candidates:
+            if (not text or _shows(account, known, text)) and (not stream or _reads(account, known, stream)):
+                if len(found) == _ROWS:
+                    return found, after
+                found.append(known)
+            after = known.number
+        if not is_last:  # the page has its size in bytes
+            break
+        if len(candidates) <= _ROWS:
+            return found, None
+    return found, after
+
+
 def _publish_command(service: Service, request: Request) -> str:
     """A shell command that publishes a first document. It names the file of the API key, never the key."""
     stream = next((name for name in service.settings.streams if name != NOTICES), "shop")
@@ -148,16 +194,11 @@ def router(service: Service, pages: Pages) -> APIRouter:
         account: Caller, request: Request, q: str = "", stream: str = "", after: int = 0, suspended: bool = False,
         span: RangeName = "week",
     ) -> Response:  # fmt: skip
-        parts = account.subscription_parts(
-            q.strip(), stream=stream or None, after=after, limit=_ROWS + 1,
-            only_suspended=suspended, only_paused=suspended,
-        )  # fmt: skip
-        found, is_last = next(parts)
-        following = found[:_ROWS][-1].number if len(found) > _ROWS or not is_last else None
+        found, following = _page(account, q.strip(), stream, after, only_stopped=suspended)
         is_search = bool(q or stream or suspended)
         # The page Health manages the subscription to notices, but cannot resume it.
         shown = [
-            known for known in found[:_ROWS] if is_search or not (known.is_active and notices.is_for_address(known))
+            known for known in found if is_search or not (known.is_active and notices.is_for_address(known))
         ]
         shown = (
             _with_first_alerts(account, shown)

@@ -7,7 +7,6 @@ import re
 from collections import defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
 from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter, HTTPException, Query, Request
@@ -22,13 +21,14 @@ from sardonyx.publishing.areas.geometry import as_geojson, as_written
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
-from sardonyx.service.accounts.names import is_named_after, name_of_words
+from sardonyx.service.accounts.names import free_name, is_named_after, name_of_words, require_free
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.console.hints import ignored_area, remarks, why_none
 from sardonyx.service.console.picker import Picker
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import lines
+from sardonyx.service.console.states import address_of
 from sardonyx.service.console.summary import streams
 from sardonyx.service.rules import (
     CHOICES,
@@ -55,7 +55,7 @@ from sardonyx.service.rules import (
     surprises,
     update_second_alerts,
 )
-from sardonyx.service.schedules import Schedule, time_zones
+from sardonyx.service.schedules import Schedule, full_hours, is_hourly, time_zones
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Backtest, EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -66,10 +66,11 @@ __all__ = ["router"]
 _SHOWN = 5
 _ENDPOINTS = 100
 """Endpoints that the form offers."""
-_HOUR = timedelta(hours=1)
 _LONGEST_SILENCE_SECONDS = 1e10
 _KEPT = "kept"
-"""As `when`: a delay that the form does not offer, and that stays."""
+"""As `when`: the subscription keeps the delay that the API has given it."""
+_RECIPIENT = "recipient"
+"""As `when`: the schedule that the chosen recipient has."""
 _XPATH_ADVICE = re.compile(r"sx:search\(\)|[:;] use (?:contains|matches)\(\).*")
 _XPATH_SPELLING = ": write `sx:search("
 """In the notes that `surprises` gives in the terms of the form."""
@@ -258,7 +259,7 @@ class Form:
             alert.stream or "",
             "title" if isinstance(alert, Alert) and alert.only_title else "text",
             "" if alert.area is None else as_written(alert.area),
-            when={None: "now", _HOUR.total_seconds(): "hourly"}.get(known.delay_seconds, _KEPT),
+            when="now" if known.delay_seconds is None else _KEPT,
             once="on" if alert.is_once else "",
             name="" if is_named_after(known.shown_name, self.words_of(alert, known.shown_name)) else known.shown_name,
             changes=name,
@@ -268,12 +269,17 @@ class Form:
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
         if endpoint is None:
             return fields
-        if endpoint.channel not in self._channels() or len(endpoint.digest_at) > (fields.when == "now"):
-            return replace(fields, to=f"endpoint:{endpoint.endpoint_id}")  # the form cannot say its schedule
+        if endpoint.digest_at and fields.when != _KEPT:
+            hourly = is_hourly(endpoint.digest_at, endpoint.quiet_hours)
+            fields.when = "hourly" if hourly else _RECIPIENT if endpoint.digest_at[1:] else "daily"
+        is_sayable = not endpoint.digest_at or fields.when in ("hourly", "daily")
+        if endpoint.channel not in self._channels() or not is_sayable:
+            when = fields.when if fields.when in ("now", _KEPT) else _RECIPIENT
+            return replace(fields, to=f"endpoint:{endpoint.endpoint_id}", when=when)
         fields.to, fields.address = f"channel:{endpoint.channel}", endpoint.recipient or ""
         fields.quiet_from, _, fields.quiet_until = (endpoint.quiet_hours or "").partition("-")
         fields.time_zone = endpoint.time_zone or ""
-        return replace(fields, when="daily", at=endpoint.digest_at[0]) if endpoint.digest_at else fields
+        return replace(fields, at=endpoint.digest_at[0]) if fields.when == "daily" else fields
 
     def read(self, fields: Fields) -> tuple[Alert | Rule, Target]:
         """What is to be saved. Raises `InvalidFieldError` and `SettingsError`."""
@@ -284,15 +290,14 @@ class Form:
         if fields.when == "daily" and not fields.at:
             raise InvalidFieldError("a daily message needs a time of day")
         quiet_hours = f"{fields.quiet_from}-{fields.quiet_until}" if fields.quiet_from else None
-        digest_at = [fields.at] if fields.when == "daily" else []
+        digest_at = {"daily": [fields.at], "hourly": full_hours(quiet_hours)}.get(fields.when, [])
         zone = (fields.time_zone if digest_at or quiet_hours else "") or self._account.settings.time_zone
-        delay = _HOUR if fields.when == "hourly" else None
-        if fields.when == _KEPT and known is not None and known.delay_seconds is not None:
-            delay = timedelta(seconds=known.delay_seconds)
+        delay = known.delay if fields.when == _KEPT and known is not None else None
         target = Target(Schedule.of(zone, digest_at, quiet_hours), delay=delay)
         fields = self._with_options(fields)
         target = replace(target, has_reader_links=bool(fields.links), expect_every_seconds=_seconds(fields.silence))
         kind, _, name = fields.to.partition(":")
+        self._check_times(fields, self._account.endpoint(name) if kind == "endpoint" else None)
         if kind == "channel":
             takes_recipient = self._account.stages.channels.find(
                 name, self._account.tenant_id
@@ -301,6 +306,20 @@ class Form:
                 raise InvalidFieldError("type the address to send to")
             return alert, replace(target, channel=name, recipient=fields.address if takes_recipient else None)
         return alert, replace(target, endpoint=name or None)
+
+    def _check_times(self, fields: Fields, chosen: EndpointState | None) -> None:
+        """Refuse a choice of How often that contradicts the `chosen` recipient."""
+        if fields.when == _RECIPIENT and (fields.quiet_from or not fields.to.startswith("endpoint:")):
+            raise InvalidFieldError(
+                "“at the recipient's times” needs a recipient that exists, and takes no quiet hours; choose how often"
+            )
+        if fields.when == "now" and chosen is not None and chosen.digest_at:
+            times = "hourly" if is_hourly(chosen.digest_at, chosen.quiet_hours) else f"at {', '.join(chosen.digest_at)}"
+            other = "choose another recipient" if chosen.channel is None else f"send by {chosen.channel}"
+            raise InvalidFieldError(
+                f"{address_of(chosen)} gets its messages {times}, and not at once; "
+                f"choose “at the recipient's times”, or {other}"
+            )
 
     def wants_safeguard(self, fields: Fields) -> bool | None:
         """Whether the user has accepted a second alert; None if the form has offered none. Call `read` first."""
@@ -318,14 +337,19 @@ class Form:
         return alert.words
 
     def display_name(self, fields: Fields, alert: Alert | Rule) -> str | None:
-        """The `display_name` to register a changed alert with. An empty field names the alert after its words."""
+        """The `display_name` to register a changed alert with. An empty field names the alert after its words.
+
+        Raises `InvalidFieldError` if another alert has the typed name.
+        """
         known, former = self._known(fields.changes)
         words, former_words = (self.words_of(each, known.shown_name) for each in (alert, former))
         is_renamed = isinstance(alert, Rule) and words != former_words  # registration follows only searches
         if not (fields.name or is_renamed) and is_named_after(known.shown_name, former_words):
             return None
-        name = fields.name or name_of_words(words)
-        return None if name == known.shown_name else "" if name == fields.changes else name
+        name = fields.name or free_name(self._account, name_of_words(words), fields.changes)
+        if name != known.shown_name:
+            require_free(self._account, name, fields.changes)
+        return "" if name == fields.changes else name
 
     def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
         """The form with its preview; `error` is why it could not be saved."""
@@ -360,7 +384,7 @@ class Form:
             has_articles=has_articles(account, fields.stream) and (rule is None or rule.is_about_articles),
             zones=(account.settings.time_zone, time_zones()),
             answer=answer,
-            error=None if error is None else error.message if isinstance(error, SubscriptionError) else str(error),
+            error=None if error is None else error.message,
         )
 
     def _formats(self, fields: Fields, rule: RuleForm | None) -> dict[str, Profile]:
@@ -399,12 +423,12 @@ class Form:
     def _known(self, name: str) -> tuple[StoredSubscription, Alert | Rule]:
         known = self._account.subscription(name)
         if known is None:
-            raise HTTPException(404, f"there is no subscription {name!r}")
+            raise HTTPException(404, "there is no such alert")
         if (alert := alert_of(self._account, known) or rule_of(self._account, known)) is not None:
             return known, alert
         words = words_of(known.subscription)
         if prefix_in(name) or not (words or is_always_true(known.subscription)):
-            raise HTTPException(409, f"this form cannot show the query of {name!r}; change it on the page Try")
+            raise HTTPException(409, f"this form cannot show the query of {known.shown_name!r}; change it on the page Try")
         return known, Alert(words or "", known.subscription.stream, area=known.area, is_once=known.once_per is None)
 
     def _streams(self, *chosen: str) -> list[str]:

@@ -27,11 +27,13 @@ from sardonyx.service.rules import invoices_settled_by, states_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.outcomes import DocumentOutcomes
+from sardonyx.store.service.names import first_names
 
 __all__ = ["router"]
 
 _TREE_BYTES = 100_000
 """A larger JSON document is not also shown as XML."""
+_OFFERED_ALERTS = 200
 
 
 def router(service: Service, pages: Pages) -> APIRouter:
@@ -71,6 +73,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         messages = account.documents(numbers=list(linked), limit=len(linked)) if linked else []
         pages.load_titles([*messages, *(invoice for found in settled for invoice, _ in found.payments)])
         text, left_out = lines(as_text(payload))
+        suppressed = account.suppressed(number)
+        named = [each.subscription_id or "" for each in (*story.notifications, *story.dead_letters)]
         return pages(
             request,
             "document.html",
@@ -79,11 +83,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
             settled=settled,
             messages={message.number: message for message in messages},
             is_withheld=bool(DocumentOutcomes(account.references.lookup.source).withheld([number])),
-            suppressed=account.suppressed(number),
+            suppressed=suppressed,
+            offered_alerts=first_names(account, _OFFERED_ALERTS),
             timed=timed,
             facts=facts,
             reading=reading,
-            names=account.display_names([each.subscription_id for each in story.notifications]),
+            names=account.display_names([*named, *suppressed[:_OFFERED_ALERTS]]),
             addresses=addresses(account) or {},
             warning=warning,
             referenced=referenced,

@@ -20,7 +20,7 @@ from sardonyx.service.console.charts import RangeName, axis_of
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.states import addresses
 from sardonyx.service.delivery.attempts import Attempt
-from sardonyx.service.schedules import time_zones
+from sardonyx.service.schedules import full_hours, time_zones
 from sardonyx.store.service.activity import batch_sizes
 from sardonyx.store.service.counters import histograms
 from sardonyx.store.service.delivery.endpoints import BacklogError
@@ -58,13 +58,15 @@ class _Fields:
                 raise SettingsError("choose the recipient's channel")
             else:
                 kind = {"url": self.url.strip(), "headers": self._headers()}
+            quiet_hours = self.quiet_hours.strip() or None
+            times = self.digest_at.lower().replace(",", " ").split()
             await endpoints.put(
                 account,
                 endpoint_id,
                 exists=exists,
                 owner=self.owner or None,
-                digest_at=self.digest_at.replace(",", " ").split(),
-                quiet_hours=self.quiet_hours.strip() or None,
+                digest_at=full_hours(quiet_hours) if times == ["hourly"] else times,
+                quiet_hours=quiet_hours,
                 time_zone=self.time_zone.strip() or None,
                 reader_links=self.reader_links,
                 with_document=self.with_document,

@@ -32,6 +32,7 @@ from sardonyx.service.delivery.passages import spans
 from sardonyx.service.delivery.text import host_of
 from sardonyx.service.notices.remedies import letter_kind
 from sardonyx.service.problems import Problem, problem_of
+from sardonyx.service.schedules import is_hourly
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS
@@ -165,6 +166,7 @@ class Pages:
         self._templates.globals.update(
             place=lambda *parts, **query: root + place(*parts, **query),
             root=root,
+            is_hourly=is_hourly,
             document_name=document_name,
             ranges=RANGES,
             top_of_scale=top_of_scale,

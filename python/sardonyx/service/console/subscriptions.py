@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from dataclasses import replace
 from typing import Annotated
@@ -30,6 +31,7 @@ from sardonyx.service.rules import (
     first_alert_of,
     ids_with_second_alerts,
     opposite_rule,
+    remove_alert,
     rule_of,
     second_alerts_of,
     unanswered_of,
@@ -48,7 +50,7 @@ _NEWEST = 10
 
 def _known(account: Account, subscription_id: str) -> StoredSubscription:
     if (known := account.subscription(subscription_id)) is None:
-        raise HTTPException(404, f"there is no subscription {subscription_id!r}")
+        raise HTTPException(404, "there is no such alert")
     return known
 
 
@@ -133,6 +135,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             deadlines=deadlines,
             is_rebuilding=account.is_rebuilding(subscription_id),
             losses=editing.losses_by_pause(account, known),
+            waiting=sum(editing.waiting_count(account, name) for name in ids_with_second_alerts(account, subscription_id)),
             question=question,
             backtest=backtest,
             hint=hint,
@@ -149,7 +152,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             try:
                 editing.resume(account, name, may_publish=request.state.key.allows("publish"))
             except SardonyxError as error:
-                return one(account, request, name, error=f"Not resumed: {error}")
+                return one(account, request, name, error=f"Not resumed: {error.message}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/pause-subscription/{subscription_id:text}")
@@ -159,7 +162,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             try:
                 editing.pause(account, name)
             except SardonyxError as error:
-                return one(account, request, name, error=f"Not paused: {error}")
+                return one(account, request, name, error=f"Not paused: {error.message}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/rename-subscription/{subscription_id:text}")
@@ -168,7 +171,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         try:
             editing.rename(account, subscription_id, name)
         except SardonyxError as error:
-            return one(account, request, subscription_id, error=f"Not renamed: {error}")
+            return one(account, request, subscription_id, error=f"Not renamed: {error.message}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/feed-address/{subscription_id:text}")
@@ -178,12 +181,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
         return one(account, request, subscription_id, make_feed_url(account, request, subscription_id))
 
     @routes.post("/remove-subscription/{subscription_id:text}")
-    def remove(account: Caller, subscription_id: str) -> Response:
+    async def remove(account: Caller, subscription_id: str) -> Response:
         try:
-            for name in ids_with_second_alerts(account, subscription_id):
-                account.unregister(name)
-        except UnknownSubscriptionError as error:
-            raise HTTPException(404, str(error)) from None
+            for name in await asyncio.to_thread(ids_with_second_alerts, account, subscription_id):
+                await remove_alert(account, name)
+        except UnknownSubscriptionError:
+            raise HTTPException(404, "there is no such alert") from None
         return RedirectResponse("/subscriptions", 303)
 
     return routes

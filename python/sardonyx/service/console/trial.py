@@ -38,6 +38,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.accounts.editing import edit
+from sardonyx.service.accounts.names import id_of_name, new_id, require_free
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
@@ -52,12 +53,13 @@ from sardonyx.service.value_paths import Choice
 from sardonyx.store import Delivery
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
 from sardonyx.store.scope import NOTICES
+from sardonyx.store.service.delivery import readers
+from sardonyx.store.status import Status
 
 __all__ = ["router"]
 
 _OFFERED = 30
 """Stored documents that the page offers."""
-_DELAYS = {"": "at once", "600": "a digest within 10 minutes", "3600": "an hourly digest", "86400": "a daily digest"}
 _WINDOWS = {"3600": "an hour", "86400": "a day", "": "a week", "2592000": "30 days"}
 _SAMPLE = "sample "
 _NO_NAMESPACE = '""'
@@ -77,9 +79,10 @@ class Fields:
     pasted: str = ""
     area: str = ""
     subscription_id: str = ""
+    """The alert's name, from which a new alert gets its id."""
     endpoint: str = ""
     delay: str | None = None
-    """In seconds. None where the form has no such field: the delay stays."""
+    """Empty to end the delay that the API has given the subscription. Otherwise the delay stays."""
     once_per: str | None = None
     once_per_seconds: str | None = None
     """Both are None where the form has no such field: they stay."""
@@ -144,6 +147,8 @@ def router(pages: Pages) -> APIRouter:
         trial, fields = Trial(account, pages), Fields.of(request.query_params)
         if "subscription" in request.query_params:
             fields = trial.saved(request.query_params["subscription"], fields)
+        elif "alert" in request.query_params:
+            fields = trial.saved(id_of_name(account, request.query_params["alert"].strip()), fields)
         elif "stream" not in request.query_params:
             fields.stream = trial.likely_stream(fields.document)
         return trial.page(request, fields)
@@ -211,9 +216,7 @@ class Trial:
             offered=offered,
             endpoints=addresses(self._account),
             answer=answer,
-            delays=_DELAYS
-            if not fields.delay or fields.delay in _DELAYS
-            else {**_DELAYS, fields.delay: f"a digest within {fields.delay} s"},
+            changed=self._changed(fields),
             windows=_WINDOWS
             if not fields.once_per_seconds or fields.once_per_seconds in _WINDOWS
             else {**_WINDOWS, fields.once_per_seconds: f"{fields.once_per_seconds} s"},
@@ -236,7 +239,7 @@ class Trial:
         """The fields of a subscription that is to be changed."""
         known = self._account.subscription(subscription_id)
         if known is None:
-            raise UnknownSubscriptionError(f"there is no subscription {subscription_id!r}")
+            raise UnknownSubscriptionError("there is no such alert")
         subscription = known.subscription
         profile = self._account.profile(subscription.stream)
         usual = {} if profile is None else profile.prefixes(subscription.language)
@@ -248,9 +251,8 @@ class Trial:
             language=subscription.language,
             prefixes=_as_lines(own),
             area="" if known.area is None else as_written(known.area),
-            subscription_id=subscription_id,
+            subscription_id=known.shown_name,
             endpoint=known.endpoint or "",
-            delay=_as_choice(known.delay_seconds),
             once_per=known.once_per or "",
             once_per_seconds=_as_choice(known.once_per_seconds),
             changes=subscription_id,
@@ -259,35 +261,44 @@ class Trial:
     async def save(self, request: Request, fields: Fields) -> Response:
         """Register what was typed, and show the subscription."""
         try:
-            name = fields.subscription_id.strip()
-            if not name:
-                raise InvalidFieldError("the subscription needs a name")
+            name = await asyncio.to_thread(self._id_to_save, fields)
             may_publish = request.state.key.allows("publish")
             replay = True if fields.replay else None
-            change = partial(self._checked, fields)
+            change = partial(self._checked, fields, name)
             saved = await edit(self._account, name, change, may_publish=may_publish, replay=replay, with_samples=True)
             await update_second_alerts(self._account, name, is_new=saved.is_new)
         except SardonyxError as error:
             return await asyncio.to_thread(self.page, request, fields, error)
-        return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
+        return RedirectResponse(place("subscriptions", name), 303)
 
-    def _checked(self, fields: Fields, stored: StoredSubscription | None) -> Definition:
-        """The definition to register in place of the `stored` subscription."""
-        name = fields.subscription_id.strip()
+    def _id_to_save(self, fields: Fields) -> str:
+        """The id of the changed alert if it keeps its name, and otherwise a new id."""
+        if not (name := fields.subscription_id.strip()):
+            raise InvalidFieldError("the alert needs a name")
+        if fields.changes and name == self._account.shown_name(fields.changes):
+            return fields.changes
+        subscription_id = new_id(self._account, name)
+        require_free(self._account, name, subscription_id)
+        return subscription_id
+
+    def _checked(self, fields: Fields, name: str, stored: StoredSubscription | None) -> Definition:
+        """The definition to register under the id `name`, in place of the `stored` subscription."""
         if name != fields.changes and stored is not None:
-            raise InvalidFieldError(
-                f"there is a subscription {name!r} already; change that one, or choose another name"
-            )
+            raise InvalidFieldError(f"there is an alert {stored.shown_name!r} already; choose another name")
         area = as_geojson(fields.area) if fields.area.strip() else None
         known = existing(stored, name) if name == fields.changes else self._changed(fields)
         wishes = replace(Delivery() if known is None else known.wishes, endpoint=fields.endpoint or None, area=area)
         if fields.once_per is not None:
             key = fields.once_per.strip() or None
-            window = _delay(fields.once_per_seconds or "", "the time of a key") if key else None
+            window = _window(fields.once_per_seconds or "") if key else None
             wishes = replace(wishes, once_per=key, once_per_seconds=None if window is None else window.total_seconds())
-        kept = None if known is None else known.delay_seconds
-        delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
-        return Definition(self._draft(fields), wishes, delay)
+        draft = replace(self._draft(fields), subscription_id=name)
+        delay = None if known is None or fields.delay == "" else known.delay
+        if name == fields.changes:
+            return Definition(draft, wishes, delay)
+        shown = fields.subscription_id.strip()
+        _, has_links = readers.link_status(self._account.store, self._account.scope.stored(fields.changes))
+        return Definition(draft, wishes, delay, Status(None if shown == name else shown, reader_links=has_links or None))
 
     def with_condition(self, fields: Fields) -> Fields:
         """The fields with the chosen condition in the query."""
@@ -427,11 +438,11 @@ def _as_choice(seconds: float | None) -> str:
     return "" if seconds is None else repr(seconds).removesuffix(".0")
 
 
-def _delay(seconds: str, name: str = "the delay") -> timedelta | None:
+def _window(seconds: str) -> timedelta | None:
     try:
         return timedelta(seconds=float(seconds)) if seconds else None
     except ValueError, OverflowError:
-        raise InvalidFieldError(f"{name} is {seconds!r}; it must be a number of seconds") from None
+        raise InvalidFieldError(f"the time of a key is {seconds!r}; it must be a number of seconds") from None
 
 
 def _number(text: str) -> int | None:

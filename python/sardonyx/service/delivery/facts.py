@@ -87,9 +87,10 @@ class FactsReader:
         return known is None or "<result" in known.subscription.query  # `SELECT` may construct that element too
 
     def name_of(self, tenant: str | None, subscription_id: str) -> str | None:
-        """The display name of a subscription, if it has one."""
-        known = self._subscription(tenant, subscription_id)
-        return None if known is None else known.display_name
+        """The display name of a subscription, if it has one, or had one when it was removed."""
+        if (owner := self._tenants.get(tenant)) is None:
+            return None
+        return Queries(self._store, scope=owner.scope).display_names([subscription_id]).get(subscription_id)
 
     def searches_of(self, tenant: str | None, subscription_id: str) -> tuple[str, ...]:
         """What a subscription looks for with `sx:search`."""

@@ -175,7 +175,7 @@ class Notices:
         owner = self._tenants.owner_of(warning.subject)
         name = owner.scope.shown(warning.subject)
         about = _about_warning(warning.kind, name)
-        text = _JOIN_WARNINGS[warning.kind].format(name)
+        text = _JOIN_WARNINGS[warning.kind].format(await self._shown_name(owner, name))
         if warning.kind in ("belated_reply", "uncertain_result", "unreadable_value"):
             day = self._clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
             await self._publish_once(owner, about, day, text, [])
@@ -223,8 +223,9 @@ class Notices:
     async def _report_suspended(self, owner: Owner, group: Sequence[Suspension]) -> None:
         first = group[0]
         name = owner.scope.shown(first.subscription_id)
+        shown = await self._shown_name(owner, name)
         others = f", with {len(group) - 1:,} more" if len(group) > 1 else ""
-        text = f"The subscription {name} is suspended{others}: {first.reason}. {SUSPENSION_REMEDY}"
+        text = f"The subscription {shown} is suspended{others}: {first.reason}. {SUSPENSION_REMEDY}"
         if any(suspended.delay_seconds is not None for suspended in group):
             text += " Documents that still waited for its delay may not have been matched."
         _log.warning("tenant %s: %s", owner.tenant_id, _printable(text))
@@ -233,6 +234,9 @@ class Notices:
         await self._publish_once(owner, about, first.since, text, list(by_endpoint.values()))
         names = [suspended.subscription_id for suspended in group]
         await asyncio.to_thread(suspension.mark_told, self._store, names, self._clock.now())
+
+    async def _shown_name(self, owner: Owner, subscription_id: str) -> str:
+        return await asyncio.to_thread(Queries(self._store, scope=owner.scope).shown_name, subscription_id)
 
     async def _publish_once(
         self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str],

@@ -18,7 +18,7 @@ modules are private, which `make lint` checks.
   `excerpts.py` finds the matched records for a message.
 """
 
-from sardonyx.service.rules.alerts import Alert, Target, alert_of, has_articles, save_alert
+from sardonyx.service.rules.alerts import Alert, Target, alert_of, has_articles, remove_alert, save_alert
 from sardonyx.service.rules.coverage import Gap, coverage_of, gaps_of
 from sardonyx.service.rules.directions import (
     make_separate_stream,
@@ -74,6 +74,7 @@ __all__ = [
     "make_separate_stream",
     "opposite_rule",
     "read_words",
+    "remove_alert",
     "require_one_direction",
     "rule_of",
     "save_alert",

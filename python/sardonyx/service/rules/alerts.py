@@ -10,6 +10,7 @@ import re
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from itertools import product
 from typing import Any
 
@@ -19,12 +20,13 @@ from sardonyx.service.accounts import editing, endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.accounts.consent import TooManyConfirmationsError
-from sardonyx.service.accounts.names import name_of_words
+from sardonyx.service.accounts.moving import on_new_thread
+from sardonyx.service.accounts.names import alert_named, name_of_words, new_id
 from sardonyx.service.delivery.passages import searches_in
 from sardonyx.service.rules.queries import rule_of
 from sardonyx.service.rules.rule import Rule
 from sardonyx.service.rules.searches import LONGEST_WORDS, Formats
-from sardonyx.service.schedules import Schedule
+from sardonyx.service.schedules import Schedule, is_hourly
 from sardonyx.store import Delivery
 from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import EndpointState, StoredSubscription
@@ -33,7 +35,7 @@ from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
 from sardonyx.store.status import Status
 from sardonyx.wording import numbered
 
-__all__ = ["Alert", "Target", "alert_of", "has_articles", "remove_if_useless", "save_alert"]
+__all__ = ["Alert", "Target", "alert_of", "has_articles", "remove_alert", "remove_if_useless", "save_alert"]
 
 _LONGEST_NAME = 60
 _LONGEST_QUERY = 20 * LONGEST_WORDS
@@ -69,6 +71,7 @@ class Target:
     channel: str | None = None
     recipient: str | None = None
     delay: timedelta | None = None
+    """Only the API gives a subscription a delay, and an edit may keep it."""
     has_reader_links: bool = False
     expect_every_seconds: float | None = None
 
@@ -107,11 +110,12 @@ async def save_alert(
     replay: bool | None = None,
     words: str = "",
 ) -> str:
-    """Register an alert or a rule, with a new endpoint if none fits, and return its id: by default, its words.
+    """Register an alert or a rule, with a new endpoint if none fits, and return its id.
 
-    An alert that it `replaces` stays paused, and its undelivered matches follow it to a new endpoint. `display_name`
-    and `replay` are those of `Account.register`, and `replay=True` includes the samples. A new alert without a `name`
-    is named after `words`, if given. Saving the same again changes nothing. No other subscription's schedule changes,
+    A new alert gets the `name`, or is named after `words` or its own words, and gets an id that was never used. With
+    `replaces` or a `display_name`, `name` is the id instead. An alert that it `replaces` stays paused, and its
+    undelivered matches follow it to a new endpoint. `display_name` and `replay` are those of `Account.register`, and
+    `replay=True` includes the samples. Saving the same again changes nothing. No other subscription's schedule changes,
     and a refusal leaves nothing behind. Calls for one account must take turns.
 
     Raises `SubscriptionError`, `SettingsError` and `QuotaError`.
@@ -124,14 +128,15 @@ async def save_alert(
 
     def change(stored: StoredSubscription | None) -> Definition:
         wishes = wishes_for(existing(stored, name) if replaces else None)
-        if stored is not None and not replaces:
-            _name_for(account, alert, wishes, target.delay, name, "")  # raises if another edit has taken the name
+        if stored is not None and not replaces and not _is_the_same(account, stored, alert, wishes, target.delay):
+            raise InvalidFieldError(f"there is an alert {stored.shown_name!r} already; choose another name")
         status = Status(display_name, None if replaces else False, reader_links=target.has_reader_links)
         return Definition(alert.subscription(account, name), wishes, target.delay, status)
 
-    if not replaces:
+    if not replaces and display_name is None:
         words = words or alert.words
-        name = await asyncio.to_thread(_name_for, account, alert, wishes_for(None), target.delay, name, words)
+        name, shown = await asyncio.to_thread(_id_and_name, account, alert, wishes_for(None), target.delay, name, words)
+        display_name = "" if shown == name else shown
     async with AsyncExitStack() as undo:
         state = None
         if endpoint is not None and settings is not None:
@@ -149,6 +154,14 @@ async def save_alert(
         with suppress(TooManyConfirmationsError):  # the alert's page says that the link was not sent
             await endpoints.ask_to_confirm(account, state.endpoint_id)
     return name
+
+
+async def remove_alert(account: Account, subscription_id: str) -> None:
+    """Remove an alert, and discard its undelivered notifications. Raises `UnknownSubscriptionError`."""
+    known = await asyncio.to_thread(editing.require, account, subscription_id)
+    await on_new_thread(partial(editing.remove_and_discard, account, subscription_id))
+    if known.endpoint is not None:
+        await remove_if_useless(account, known.endpoint)
 
 
 async def remove_if_useless(account: Account, endpoint_id: str) -> None:
@@ -175,22 +188,28 @@ def _wishes(account: Account, alert: Alert | Rule, endpoint: str | None, known: 
     return replace(wishes, once_per=None, once_per_seconds=None) if former is not None and former.is_once else wishes
 
 
-def _name_for(
+def _id_and_name(
     account: Account, alert: Alert | Rule, wishes: Delivery, delay: timedelta | None, given: str, words: str
-) -> str:
-    """The `given` name or a free name made of `words`, or else the name of the same alert."""
+) -> tuple[str, str]:
+    """A new id, with the `given` name or a free name made of `words`; or else the id and name of the same alert."""
     if given.startswith("@") or given in (".", ".."):
         raise InvalidFieldError(f"an alert cannot be called {given!r}; begin its name with a letter")
     for name in [given] if given else numbered(name_of_words(words), " "):
-        known = account.subscription(name)
-        if known is None:
-            return name
-        wanted = alert.subscription(account, name)
-        if (saved := alert_of(account, known)) is not None and saved.subscription(account, name) == wanted:
-            wanted = known.subscription  # its query may spell the same search differently
-        if replace(known, suspended_at=None).is_the_same(wanted, wishes, delay):
-            return name
-    raise InvalidFieldError(f"there is a subscription {given!r} already; change that one, or choose another name")
+        if (found := alert_named(account, name)) is None or (known := account.subscription(found)) is None:
+            return new_id(account, name), name
+        if _is_the_same(account, known, alert, wishes, delay):
+            return found, name
+    raise InvalidFieldError(f"there is an alert {given!r} already; change that alert, or choose another name")
+
+
+def _is_the_same(
+    account: Account, known: StoredSubscription, alert: Alert | Rule, wishes: Delivery, delay: timedelta | None
+) -> bool:
+    subscription_id = known.subscription.subscription_id
+    wanted = alert.subscription(account, subscription_id)
+    if (saved := alert_of(account, known)) is not None and saved.subscription(account, subscription_id) == wanted:
+        wanted = known.subscription  # its query may spell the same search differently
+    return replace(known, suspended_at=None).is_the_same(wanted, wishes, delay)
 
 
 def _endpoint_for(
@@ -209,14 +228,14 @@ def _endpoint_for(
             return chosen.endpoint_id, None
         if chosen.channel is None:
             raise InvalidFieldError(
-                f"the webhook {chosen.endpoint_id!r} has one schedule for all its subscriptions; set the time of day "
-                "and the quiet hours on its page under Recipients"
+                f"the webhook {chosen.endpoint_id!r} has one schedule for all its subscriptions; set its digests "
+                "and quiet hours on its page under Recipients"
             )
         channel = chosen.channel
         recipient = chosen.recipient
     if channel is None:
         if is_scheduled:
-            raise InvalidFieldError("a time of day and quiet hours need somewhere to send to")
+            raise InvalidFieldError("hourly and daily messages and quiet hours need somewhere to send to")
         return None, None
 
     def fits(each: EndpointState) -> bool:
@@ -228,11 +247,13 @@ def _endpoint_for(
     for each in filter(None, (current, *account.endpoints(recipient or channel, limit=_CANDIDATES))):
         if fits(each) and _schedule_of(each) == schedule:
             return each.endpoint_id, None
-    times = {**schedule, "digest_at": (schedule["digest_at"] or "").split()}
+    digest_at = (schedule["digest_at"] or "").split()
+    times = {**schedule, "digest_at": digest_at}
     if current is not None and len(account.users_of(current.endpoint_id, 2)) == 1:
         return current.endpoint_id, _settings_of(current) | times
     stem = re.sub(r"[^A-Za-z0-9._]+", "-", recipient or channel).strip("-.")[:_LONGEST_NAME] or "alerts"
-    stem += "-daily" if schedule["digest_at"] else "-quiet" if is_scheduled else ""
+    if is_scheduled:
+        stem += "-hourly" if is_hourly(digest_at, schedule["quiet_hours"]) else "-daily" if digest_at else "-quiet"
     name = next(each for each in numbered(stem, "-") if account.endpoint(each) is None)
     has_links = current is not None and current.reader_links
     return name, {"channel": channel, "recipient": recipient, "reader_links": has_links, **times}

@@ -161,23 +161,27 @@ class Queries:
         limit: int | None = 50,
         only_suspended: bool = False,
         only_paused: bool = False,
+        with_possible_readers: bool = False,
     ) -> Iterator[tuple[list[StoredSubscription], bool]]:
         """As `subscriptions`, in parts of about 1 MiB, each with whether it is the last. There is at least one.
 
-        With both `only_suspended` and `only_paused`, it finds those that are either.
+        With both `only_suspended` and `only_paused`, it finds those that are either. `with_possible_readers` adds to
+        the subscriptions of a `stream` those without a stream, and all joins, since their blocks may name it.
         """
         states = [state for state, is_asked in ((IS_SUSPENDED, only_suspended), (IS_PAUSED, only_paused)) if is_asked]
         asked = self._subscriptions(*_STORED_SUBSCRIPTION).order_by(_subscription.number)
-        stream = None if stream is None else self.scope.stored_stream(stream)
+        reads = None if stream is None else _subscription.stream == self.scope.stored_stream(stream)
+        if reads is not None and with_possible_readers:
+            reads |= _subscription.stream.is_(None) | (_subscription.language == "xscl")
         if search_for and not states:
             with self.store.reading() as connection:
                 numbers = search.find(
-                    connection, search_for, stream, after, sys.maxsize if limit is None else limit, self.scope
+                    connection, search_for, reads, after, sys.maxsize if limit is None else limit, self.scope
                 )
             asked = asked.where(_subscription.number.in_(numbers))
         else:
             asked = asked.where(_subscription.number > after)
-            asked = asked if stream is None else asked.where(_subscription.stream == stream)
+            asked = asked if reads is None else asked.where(reads)
         if states:
             has_text = search.contains(search_for, self.scope) | search.is_named(search_for)
             asked = asked.where(_subscription.suspended_at.is_not(None), sa.or_(*states), has_text)
@@ -242,11 +246,19 @@ class Queries:
         return None if row is None else self._as_subscription(row)
 
     def display_names(self, subscription_ids: Sequence[str]) -> dict[str, str]:
-        """The display names of those of some subscriptions that have one, by id."""
-        key, name = _subscription.subscription_id, _subscription.display_name
-        asked = sa.select(key, name).where(key.in_(list(map(self.scope.stored, subscription_ids))))
+        """By id, the display names of some subscriptions. A removed subscription has its last name."""
+        stored_ids = list(set(map(self.scope.stored, subscription_ids)))
+        names: dict[str, str | None] = {}
         with self.store.reading() as connection:
-            return {self.scope.shown(row[0]): row[1] for row in connection.execute(asked) if row[1] is not None}
+            for table in (tables.unregistered, tables.subscription):
+                asked = sa.select(table.c.subscription_id, table.c.display_name).order_by(table.c.version)
+                rows = connection.execute(asked.where(table.c.subscription_id.in_(stored_ids)))
+                names |= {self.scope.shown(row.subscription_id): row.display_name for row in rows}
+        return {subscription_id: name for subscription_id, name in names.items() if name is not None}
+
+    def shown_name(self, subscription_id: str) -> str:
+        """What people call a subscription, even after its removal."""
+        return self.display_names([subscription_id]).get(subscription_id, subscription_id)
 
     def documents(
         self,

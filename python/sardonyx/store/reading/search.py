@@ -123,16 +123,17 @@ def is_named(text: str) -> sa.ColumnElement[bool]:
 
 
 def find(
-    connection: sa.Connection, text: str, stream: str | None, after: int, limit: int, scope: Scope = EVERYTHING
+    connection: sa.Connection, text: str, condition: sa.ColumnElement[bool] | None, after: int, limit: int, scope: Scope = EVERYTHING
 ) -> list[int]:
     """The numbers of subscriptions whose id, display name or query contains a text, whatever its case, ascending.
 
+    They also meet the `condition`, if there is one.
     A tenant's are scanned: through the index, the cost would depend on what other tenants have.
     """
 
     def scan(has_text: sa.ColumnElement[bool]) -> list[int]:
         asked = sa.select(_known.number).where(has_text, _known.number > after, scope.owns(_known.subscription_id))
-        asked = asked if stream is None else asked.where(_known.stream == stream)
+        asked = asked if condition is None else asked.where(condition)
         return list(connection.scalars(asked.order_by(_known.number).limit(limit)))
 
     if scope.is_everything and connection.dialect.name == "sqlite" and len(text) >= _SHORTEST:
@@ -140,9 +141,8 @@ def find(
         phrase_and_place = "subscription_search MATCH :phrase AND rowid > :after"
         found = sa.select(sa.column("rowid", sa.Integer)).select_from(sa.table("subscription_search"))
         found = found.where(sa.text(phrase_and_place)).order_by(sa.column("rowid")).limit(limit)
-        if stream is not None:
-            own = sa.select(_known.stream).where(_known.number == sa.column("rowid"))
-            found = found.where(own.scalar_subquery() == stream)
+        if condition is not None:
+            found = found.where(sa.exists().where(_known.number == sa.column("rowid"), condition))
         phrase = '"' + text.replace("\0", " ").replace('"', '""') + '"'
         numbers = list(connection.scalars(found, {"phrase": phrase, "after": after}))
     else:

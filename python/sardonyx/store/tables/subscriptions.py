@@ -111,8 +111,13 @@ unregistered = Table(
     Column("subscription", NUMBER, primary_key=True),
     Column("subscription_id", Text, nullable=False),
     Column("changed_at", MOMENT, nullable=False, server_default=NOW),
+    Column("display_name", Text),
+    Index("sardonyx_unregistered_id", "subscription_id", "version"),
 )
-"""The subscriptions that are no longer there, and the change that removed each one."""
+"""The subscriptions that are no longer there, and the change that removed each one.
+
+Their stored notifications are still shown under `display_name`. A removal in SQL does not record it.
+"""
 
 former_subscription = Table(
     "former_subscription",

@@ -95,7 +95,7 @@ def router(pages: Pages) -> APIRouter:
             gaps = gaps_of(account, filters) if filters.q or filters.days else None
         names = _alert_names(account)
         if filters.subscription:  # the matches of a removed subscription stay
-            names[filters.subscription] = filters.subscription if known is None else known.shown_name
+            names[filters.subscription] = account.shown_name(filters.subscription)
         return pages(
             request,
             "documents.html",

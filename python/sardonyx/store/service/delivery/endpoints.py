@@ -154,7 +154,8 @@ def delete(store: Store, endpoint_id: str, *, discard: bool) -> int:
     """
     with store.writing() as connection:
         lock_subscriptions(connection)  # so that no subscription is added meanwhile
-        user = connection.scalar(sa.select(_subscription.subscription_id).filter_by(endpoint=endpoint_id).limit(1))
+        name = sa.func.coalesce(_subscription.display_name, _subscription.subscription_id)
+        user = connection.scalar(sa.select(name).where(_subscription.endpoint == endpoint_id).limit(1))
         if user is not None:
             raise SettingsError(f"the subscription {user!r} is delivered to {endpoint_id!r}; change it first")
         if (waiting := _backlog(connection, endpoint_id)) and not discard:
