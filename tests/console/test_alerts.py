@@ -288,13 +288,15 @@ def test_a_stored_alert_gets_copies_until_its_option_is_set_anew(operator):
 def test_alerts_share_an_endpoint_only_if_they_share_its_schedule(operator):
     ana = "ana@example.org"
     send(operator, words="a", **ANA)
-    send(operator, words="b", **ANA | {"address": " Ana@example.org"}, when="hourly")
+    send(operator, words="a2", **ANA | {"address": " Ana@example.org"})
+    send(operator, words="b", **ANA, when="hourly")
     send(operator, words="c", **ANA, **DAILY)
     send(operator, words="d", to="endpoint:ana-example.org", **DAILY)
     send(operator, words="e", **ANA, quiet_from="22:00", quiet_until="07:00")
     expected = {
         "a": (ana, None, None, None),
-        "b": (ana, None, None, 3600),
+        "a2": (ana, None, None, None),
+        "b": (ana, [f"{hour:02}:00" for hour in range(24)], None, None),
         "c": (ana, ["07:30"], None, None),
         "d": (ana, ["07:30"], None, None),
         "e": (ana, None, "22:00-07:00", None),
@@ -303,12 +305,12 @@ def test_alerts_share_an_endpoint_only_if_they_share_its_schedule(operator):
     before = operator.get("/v1/subscriptions")
     for name in expected:
         send(operator, **shown(operator, name))
-    assert (operator.get("/v1/subscriptions"), len(operator.get("/v1/endpoints"))) == (before, 3)
+    assert (operator.get("/v1/subscriptions"), len(operator.get("/v1/endpoints"))) == (before, 4)
 
     send(operator, **shown(operator, "c") | {"at": "18:00", "words": "other"})
     send(operator, **shown(operator, "e") | {"quiet_from": "23:00"})
     expected |= {"c": (ana, ["18:00"], None, None), "e": (ana, None, "23:00-07:00", None)}
-    assert (schedules(operator), len(operator.get("/v1/endpoints"))) == (expected, 4)
+    assert (schedules(operator), len(operator.get("/v1/endpoints"))) == (expected, 5)
     assert shown(operator, "c")["words"] == "other"
     assert f'value="{ana}"' in operator.get("/alerts/new")
 
@@ -328,7 +330,7 @@ def test_a_form_that_is_sent_twice_makes_one_alert(site, operator, mailbox):  # 
 
 
 def test_a_refusal_leaves_nothing_behind(site, operator, mailbox):  # noqa: F811
-    tenant = site.tenant("acme", ["news"], subscriptions=1, delay_seconds=60)
+    tenant = site.tenant("acme", ["news"], subscriptions=1)
     fields = {"words": "python", "stream": "news", **ANA}
     for wrong, reason in [
         ({"words": ""}, "type the words"),
@@ -342,7 +344,7 @@ def test_a_refusal_leaves_nothing_behind(site, operator, mailbox):  # noqa: F811
         ({**DAILY, "to": ""}, "somewhere to send"),
         ({"to": "endpoint:gone"}, "no endpoint"),
         ({"stream": "blogs"}, "you have no stream"),
-        ({"when": "hourly"}, "delay is too long"),
+        ({"when": "hourly", "to": ""}, "somewhere to send"),
     ]:
         assert reason in re.search("Not saved: .*", send(tenant, 422, **fields | wrong))[0]
     assert (tenant.get("/v1/subscriptions"), tenant.get("/v1/endpoints"), mailbox.mails) == ([], [], [])
@@ -350,7 +352,7 @@ def test_a_refusal_leaves_nothing_behind(site, operator, mailbox):  # noqa: F811
     send(tenant, **fields, **DAILY)
     before = schedules(tenant)
     assert "too many subscriptions" in send(tenant, 422, **fields | {"words": "rust", "address": "bo@example.org"})
-    send(tenant, 422, **shown(tenant, "python") | {"when": "hourly"})
+    assert "you have no stream" in send(tenant, 422, **shown(tenant, "python") | {"when": "hourly", "stream": "blogs"})
     assert (schedules(tenant), len(tenant.get("/v1/endpoints")), len(mailbox.mails)) == (before, 1, 1)
 
 

@@ -94,13 +94,13 @@ def test_each_fault_is_shown_once_with_a_remedy(site):
     about("erp").begin("endpoint-unreachable", "it answered 410", cause="endpoint-paused")
     about("in", "s").begin("source-failing", "it is gone")
     about().event("dead-letters", "a tag is open", cause="not_well_formed")
-    about("erp").event("endpoint-repeat", "no response")
+    about("erp").event("endpoint-loss", "too many waited")
     for path in ("/health", "/notices"):
         assert texts(user, path, "//li[a]/div[p[not(@class)]]/h3") == [
             "Messages do not reach 127.0.0.1:9",
             "The source in cannot be read",
             "Documents are not well formed XML",
-            "The webhook “erp” at 127.0.0.1 may have got a message twice",
+            "The webhook “erp” at 127.0.0.1 has lost notifications",
         ]
     (page,) = texts(user, "/health", "//main")
     assert [page.count(text) for text in ("it answered 410", "it is gone", "not_well_formed")] == [1, 1, 0]

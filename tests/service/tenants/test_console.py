@@ -112,7 +112,7 @@ def test_the_try_page_offers_a_tenant_its_streams(site, streams):
         ]
 
 
-def test_a_digest_is_chosen_on_the_page_of_queries(site):
+def test_the_page_of_queries_keeps_or_ends_a_delay_but_sets_none(site):
     site.start()
     a = site.tenant("a")
     form = {"query": "/a", "subscription_id": "s", "do": "save", "stream": "shop"}
@@ -121,6 +121,8 @@ def test_a_digest_is_chosen_on_the_page_of_queries(site):
         site.client.post("/try", data=form | fields, headers={"Authorization": f"Bearer {a.key}"})
         return a.get("/v1/subscriptions/s")["delay_seconds"]
 
-    assert saved(delay="3600") == 3600
-    assert '<option value="3600" selected>' in a.get("/try?subscription=s")
-    assert [saved(changes="s", **fields) for fields in ({}, {"delay": "soon"}, {"delay": ""})] == [3600, 3600, None]
+    assert saved(delay="3600") is None
+    assert 'name="delay"' not in a.get("/try?subscription=s")
+    a.subscribe("s", "/a", delay_seconds=3600)
+    assert '<option value="kept">after up to 3,600 s' in a.get("/try?subscription=s")
+    assert [saved(changes="s", **fields) for fields in ({}, {"delay": "kept"}, {"delay": ""})] == [3600, 3600, None]

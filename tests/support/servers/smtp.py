@@ -82,12 +82,11 @@ class _LongLines(SMTP):
 def mail_server(*, tls: ssl.SSLContext | None = None, long_lines: bool = False, **options) -> Iterator[Mailbox]:
     """A server on a free port, in a thread of its own. `tls` is for implicit TLS; `options` are aiosmtpd's."""
     mailbox, stop = Mailbox(), threading.Event()
+    options.setdefault("auth_require_tls", False)
 
     def session() -> SMTP:
         protocol = _LongLines if long_lines else SMTP
-        return protocol(
-            mailbox, hostname="localhost", authenticator=mailbox.authenticate, auth_require_tls=False, **options
-        )
+        return protocol(mailbox, hostname="localhost", authenticator=mailbox.authenticate, **options)
 
     async def serve(listener: socket.socket) -> None:
         async with stream_server(await asyncio.get_running_loop().create_server(session, sock=listener, ssl=tls)):

@@ -73,9 +73,9 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered, SourceState, StoredSubscription
 from sardonyx.store.reference_data.admission import NO_AREA
 from sardonyx.store.scope import NOTICES, Scope
+from sardonyx.store.service.delivery import backlog
 from sardonyx.store.service.keys import Key
 from sardonyx.store.service.maintenance import retention
-from sardonyx.store.service.delivery import backlog
 from sardonyx.store.status import Status, rename, set_links
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy, lock_subscriptions
 from sardonyx.store.tenants import Holdings

@@ -136,7 +136,7 @@ def _reads(account: Account, known: StoredSubscription, stream: str) -> bool:
     if subscription.language == "xscl":
         with suppress(SubscriptionError):  # a limit may have been lowered since
             if outline := alone(account, subscription).index.join_outline(subscription.subscription_id):
-                return outline["streams"] is None or stream in outline["streams"]
+                return not {None, stream}.isdisjoint(outline["streams"])
     return subscription.stream in (None, stream)
 
 
@@ -197,9 +197,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         found, following = _page(account, q.strip(), stream, after, only_stopped=suspended)
         is_search = bool(q or stream or suspended)
         # The page Health manages the subscription to notices, but cannot resume it.
-        shown = [
-            known for known in found if is_search or not (known.is_active and notices.is_for_address(known))
-        ]
+        shown = [known for known in found if is_search or not (known.is_active and notices.is_for_address(known))]
         shown = (
             _with_first_alerts(account, shown)
             if is_search

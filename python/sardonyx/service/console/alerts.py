@@ -428,7 +428,9 @@ class Form:
             return known, alert
         words = words_of(known.subscription)
         if prefix_in(name) or not (words or is_always_true(known.subscription)):
-            raise HTTPException(409, f"this form cannot show the query of {known.shown_name!r}; change it on the page Try")
+            raise HTTPException(
+                409, f"this form cannot show the query of {known.shown_name!r}; change it on the page Try"
+            )
         return known, Alert(words or "", known.subscription.stream, area=known.area, is_once=known.once_per is None)
 
     def _streams(self, *chosen: str) -> list[str]:

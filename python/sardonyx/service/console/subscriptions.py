@@ -135,7 +135,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
             deadlines=deadlines,
             is_rebuilding=account.is_rebuilding(subscription_id),
             losses=editing.losses_by_pause(account, known),
-            waiting=sum(editing.waiting_count(account, name) for name in ids_with_second_alerts(account, subscription_id)),
+            waiting=sum(
+                editing.waiting_count(account, name) for name in ids_with_second_alerts(account, subscription_id)
+            ),
             question=question,
             backtest=backtest,
             hint=hint,

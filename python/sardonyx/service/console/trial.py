@@ -298,7 +298,9 @@ class Trial:
             return Definition(draft, wishes, delay)
         shown = fields.subscription_id.strip()
         _, has_links = readers.link_status(self._account.store, self._account.scope.stored(fields.changes))
-        return Definition(draft, wishes, delay, Status(None if shown == name else shown, reader_links=has_links or None))
+        return Definition(
+            draft, wishes, delay, Status(None if shown == name else shown, reader_links=has_links or None)
+        )
 
     def with_condition(self, fields: Fields) -> Fields:
         """The fields with the chosen condition in the query."""

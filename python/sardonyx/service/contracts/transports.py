@@ -178,6 +178,8 @@ class Outcome:
     """Whether the message certainly never left. A confirmation request then counts against no limit."""
     is_final: bool = False
     """Whether a refusal is certain to recur. A single notification then becomes a dead letter at once."""
+    is_only_copy: bool = False
+    """For an accepted message: whether it is certain that the earlier attempts have delivered no further copy."""
 
     @property
     def is_accepted(self) -> bool:

@@ -204,8 +204,9 @@ class Worker:
         self._journal.record(self.progress.endpoint_id, attempt)
         if attempt.is_taken:
             self._health.succeeded(self.progress.endpoint_id)
-            if (unanswered := self._unanswered) is not None:
-                self._unanswered = None
+            unanswered = self._unanswered
+            self._unanswered = None
+            if unanswered is not None and not attempt.outcome.is_only_copy:
                 await self._tell("endpoint-repeat", self.progress.endpoint_id, unanswered.started, str(unanswered))
         elif attempt.status is None and not attempt.outcome.is_unsent and self.sender.makes_digests:
             self._unanswered = attempt  # a program can recognise a repeat by its id, but a person cannot

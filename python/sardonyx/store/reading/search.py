@@ -123,7 +123,12 @@ def is_named(text: str) -> sa.ColumnElement[bool]:
 
 
 def find(
-    connection: sa.Connection, text: str, condition: sa.ColumnElement[bool] | None, after: int, limit: int, scope: Scope = EVERYTHING
+    connection: sa.Connection,
+    text: str,
+    condition: sa.ColumnElement[bool] | None,
+    after: int,
+    limit: int,
+    scope: Scope = EVERYTHING,
 ) -> list[int]:
     """The numbers of subscriptions whose id, display name or query contains a text, whatever its case, ascending.
 

@@ -14,7 +14,7 @@ _subscription = tables.subscription.c
 
 
 def ids_named(queries: Queries, name: str, prefix: str, limit: int = 2) -> list[str]:
-    """The oldest subscriptions with this display name, or else this id. `prefix` is that of their owner's stored ids."""
+    """The oldest subscriptions with this display name, or else this id, among the stored ids with a `prefix`."""
     found = sa.select(_subscription.number, _subscription.subscription_id)
     found = found.where(queries.scope.owns_row(_subscription.subscription_id))
     # Two queries, since each has its own index.
@@ -41,6 +41,8 @@ def first_names(queries: Queries, limit: int) -> list[str]:
 def is_id_used(queries: Queries, subscription_id: str) -> bool:
     """Whether a subscription has this id, or has ever had it."""
     stored_id = queries.scope.stored(subscription_id)
-    uses = (sa.exists().where(table.c.subscription_id == stored_id) for table in (tables.subscription, tables.unregistered))
+    uses = (
+        sa.exists().where(table.c.subscription_id == stored_id) for table in (tables.subscription, tables.unregistered)
+    )
     with queries.store.reading() as connection:
         return bool(connection.scalar(sa.select(sa.or_(*uses))))

@@ -79,6 +79,8 @@ class Shipment:
     """The monotonic time of the last failure."""
     failed_status: int | None = None
     """The status of the last failure."""
+    may_have_arrived: bool = False
+    """Whether any failed attempt may have delivered the message."""
 
 
 class Channel:
@@ -250,7 +252,9 @@ class Channel:
         else:
             shipment.overdue = running
             reply = Reply("retry", f"no response within {seconds:g} s", seconds=seconds)
-        return reply if reply.is_accepted else self._attributed(reply, shipment)
+        if reply.is_accepted:
+            return replace(reply, is_only_copy=shipment.failed_at is not None and not shipment.may_have_arrived)
+        return self._attributed(reply, shipment)
 
     def _attributed(self, reply: Reply, shipment: Shipment) -> Reply:
         """Blame the recipient for an unclear failure only if it came twice, and the channel served another between."""
@@ -273,6 +277,7 @@ class Channel:
 
         def finish(running: asyncio.Future[Reply]) -> None:
             reply = Reply("retry", str(error), is_unsent=True) if (error := running.exception()) else running.result()
+            shipment.may_have_arrived |= reply.may_have_arrived
             if reply.is_accepted:
                 self._accepted_at = max(self._accepted_at, began)
                 self._throttle.delay(recipient, reply.wait.total_seconds() if reply.wait else 0)
@@ -297,7 +302,7 @@ class Channel:
 
     def _send(self, recipient: str | None, message: Message, headers: Mapping[str, str], shipment: Shipment) -> Reply:
         """One attempt, in a thread of its own. The reply's text may hold secrets."""
-        exchange = wire.Exchange(bool(re.search(r"[?&]redirect=", self._url)))
+        exchange = wire.Exchange(bool(re.search(r"[?&]redirect=", self._url)), is_before_mail=self._mailer is not None)
         with capturing() as report, wire.observing(exchange):
             try:
                 plugin = self._checked_plugin(recipient)
@@ -311,7 +316,7 @@ class Channel:
                         name, address = plugin.from_addr
                         plugin.from_addr = (self.settings.sender_name or name or _SENDER_NAME, address)
                     content = Content(*rendering.mail_parts(*message), headers, shipment.message_id)
-                    self._mailer.send(plugin, content, shipment.reached)
+                    self._mailer.send(plugin, content, shipment.reached, exchange.begin_mail)
                     return self._success(exchange)
                 # Apprise sets these for its own retries, which bypass the targets that have the message.
                 self._apprise.plugins.base._delivery_tracker.set(shipment.reached)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import smtplib
+import socket
 import ssl
 import sys
 from collections.abc import Iterator
@@ -37,14 +38,25 @@ class Report:
         code, text = reply
         return (code, text.decode(errors="replace") if isinstance(text, bytes) else text) if code >= 300 else None
 
-    def reason(self) -> str:
-        """The innermost network error, or else Apprise's first warning."""
+    def is_unconnected(self) -> bool:
+        """Whether no connection came about."""
+        from urllib3.exceptions import ConnectTimeoutError  # also for a refusal, and a name that is not found
+
+        kinds = ConnectionRefusedError | socket.gaierror | ssl.SSLCertVerificationError | ConnectTimeoutError
+        return any(isinstance(error, kinds) for error in self._errors())
+
+    def _errors(self) -> list[BaseException]:
+        """The error, followed by its causes."""
         chain: list[BaseException] = []
         error = self.error
         while error is not None and error not in chain:
             chain.append(error)
             error = error.__cause__ or error.__context__
-        for error in reversed(chain):
+        return chain
+
+    def reason(self) -> str:
+        """The innermost network error, or else Apprise's first warning."""
+        for error in reversed(self._errors()):
             if isinstance(error, TimeoutError):
                 return "the server did not respond in time"
             if isinstance(error, ssl.SSLError):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import smtplib
-import socket
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -76,6 +75,8 @@ class Reply(Outcome):
     """An outcome with its `fault`. It has no status without a response, or for an error in a response of status 200."""
 
     fault: Fault = Fault.UNKNOWN
+    may_have_arrived: bool = False
+    """Whether the attempt has ended without an answer, after the message was sent."""
 
 
 def _failure(status: int | None, text: str, fault: Fault, **more: Any) -> Reply:
@@ -90,8 +91,8 @@ def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient:
         is_unsent |= 400 <= reply[0] < 500  # as in greylisting
         return _failure(*reply, _smtp_fault(report.error, *reply), is_unsent=is_unsent)
     if (response := exchange.response) is None:
-        is_unsent = isinstance(report.error, ConnectionRefusedError | socket.gaierror)
-        return Reply("retry", report.reason(), is_unsent=is_unsent)
+        is_unsent = exchange.is_before_mail or report.is_unconnected()
+        return Reply("retry", report.reason(), is_unsent=is_unsent, may_have_arrived=not is_unsent)
     status: int = response.status_code
     if response.is_redirect:
         target = urlsplit(response.headers["Location"])

@@ -30,6 +30,12 @@ class Exchange:
     """What `find_refusal` last found."""
     response: Any = None
     """The last HTTP response with an error status, or else the last response; None after a network error."""
+    is_before_mail: bool = False
+    """Whether this is an SMTP session that has not begun to send the text of a mail."""
+
+    def begin_mail(self) -> None:
+        """From now on, the mail may arrive although the session fails."""
+        self.is_before_mail = False
 
 
 @contextmanager

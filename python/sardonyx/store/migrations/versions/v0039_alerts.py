@@ -30,7 +30,7 @@ SELECT :copy, (SELECT coalesce(max(number), 0) FROM notification), :link_secret,
     CASE WHEN unsubscribe_token IS NOT NULL THEN :token END,
     CASE WHEN confirmation = 'pending' THEN 'unsent' ELSE confirmation END, {_COPIED}
 FROM endpoint WHERE endpoint_id = :name
-""")  # noqa: S608  constants
+""")
 _END_DELAY = sa.text("UPDATE subscription SET delay_seconds = NULL, endpoint = :new WHERE subscription_id = :name")
 _REDIRECT = "UPDATE {} SET endpoint = :new WHERE subscription_id = :name AND endpoint = :old"
 _TENANT = re.compile(r"\A@[^:]*:")

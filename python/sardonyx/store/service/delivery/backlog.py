@@ -32,7 +32,7 @@ def waiting(store: Store, subscription_id: str) -> Counter[str]:
             counts.where(logged.endpoint == _endpoint.endpoint_id, logged.number > _endpoint.cursor),
             counts.where(held.endpoint == _endpoint.endpoint_id, held.subscription_id == subscription_id),
         ):
-            found.update({endpoint_id: count for endpoint_id, count in connection.execute(query)})
+            found.update({row[0]: row[1] for row in connection.execute(query)})
     return found
 
 

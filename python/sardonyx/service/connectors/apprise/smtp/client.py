@@ -42,9 +42,10 @@ class Mailer:
         if not (self._oauth_user.isascii() and self._oauth_user.isprintable()):
             raise SettingsError("the user may have only printable ASCII characters")
 
-    def send(self, options: Any, content: Content, reached: set[str]) -> None:
+    def send(self, options: Any, content: Content, reached: set[str], on_data: Callable[[], None]) -> None:
         """Send a mail to each target that is not in `reached`, and add the targets that the server accepts. It blocks.
 
+        `on_data` is called before the text of a mail is sent. Until then, nothing can have arrived.
         Raises `OSError`, which includes the errors of smtplib, `TokenError` and `SettingsError`. A refusal is raised
         only after the other targets were tried.
         """
@@ -56,7 +57,7 @@ class Mailer:
                 if address in reached:
                     continue
                 try:
-                    self._submit(client, build_envelope(options, content, name, address))
+                    self._submit(client, build_envelope(options, content, name, address), on_data)
                     reached.add(address)
                 except (smtplib.SMTPResponseException, smtplib.SMTPRecipientsRefused, SettingsError) as error:
                     refusal = error
@@ -103,7 +104,7 @@ class Mailer:
             on_failure.pop_all()
         return client
 
-    def _submit(self, client: smtplib.SMTP, envelope: Envelope) -> None:
+    def _submit(self, client: smtplib.SMTP, envelope: Envelope, on_data: Callable[[], None]) -> None:
         """Unlike `SMTP.sendmail`, stop if the recipient is refused: each retry would send another Cc and Bcc."""
         code, text = client.mail(envelope.sender, [f"SIZE={len(envelope.data)}"] if client.has_extn("size") else [])
         if code != 250:
@@ -115,6 +116,7 @@ class Mailer:
                 if address == envelope.recipient or code == _CLOSING:
                     raise smtplib.SMTPRecipientsRefused({address: (code, text)})
                 refused_copies.append(f"{code} {text.decode(errors='replace')}")
+        on_data()
         code, text = client.data(envelope.data)
         if code != 250:
             raise smtplib.SMTPDataError(code, text)
