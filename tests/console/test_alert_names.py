@@ -65,18 +65,18 @@ def test_why_not_offers_and_takes_the_listed_name(operator, user):
 
 
 def test_no_page_shows_the_id(operator, user):
-    create(user, "python")
-    change(user, "python", words="rust")
+    create(user, "cobol")
+    change(user, "cobol", words="rust")
     publish(operator, "Rust")
     operator.publish("news", "again", rss(item("Rust", "Rust")))
-    assert user.get("/v1/subscriptions/python")["suppressed_count"] == 1
-    user.ok("POST", "/feed-address/python")
-    history = ["/documents", "/documents/1", "/documents/2", "/documents?subscription=python"]
-    history += ["/matches?subscription=python"]
-    own = ["/", "/subscriptions/python", "/alerts/new?alert=python", "/try?subscription=python", "/keys"]
-    assert [path for path in own + history if "python" in visible_text(user, path)] == []
-    user.ok("POST", "/remove-subscription/python")
-    assert [path for path in history if "python" in visible_text(user, path)] == []
+    assert user.get("/v1/subscriptions/cobol")["suppressed_count"] == 1
+    user.ok("POST", "/feed-address/cobol")
+    history = ["/documents", "/documents/1", "/documents/2", "/documents?subscription=cobol"]
+    history += ["/matches?subscription=cobol"]
+    own = ["/", "/subscriptions/cobol", "/alerts/new?alert=cobol", "/try?subscription=cobol", "/keys"]
+    assert [path for path in own + history if "cobol" in visible_text(user, path)] == []
+    user.ok("POST", "/remove-subscription/cobol")
+    assert [path for path in history if "cobol" in visible_text(user, path)] == []
     assert "rust" in page(user, "/documents/1").xpath("//td/a/text()")
 
 

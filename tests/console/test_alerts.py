@@ -358,7 +358,7 @@ def test_a_refusal_leaves_nothing_behind(site, operator, mailbox):  # noqa: F811
 
 def test_a_change_keeps_what_the_form_does_not_show(operator):
     operator.ok("PUT", "/v1/endpoints/hook", {"url": "http://127.0.0.1:9/", "digest_at": ["08:00", "17:00"]})
-    send(operator, words="python", to="endpoint:hook", stream="news")
+    send(operator, words="python", to="endpoint:hook", when="recipient", stream="news")
     made = operator.get("/v1/subscriptions/python")
     options = {"endpoint": "hook", "delay_seconds": 600, "once_per": "//guid", "expect_every_seconds": 86_400}
     operator.subscribe("python", made["query"], stream="news", **options)

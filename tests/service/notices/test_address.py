@@ -136,6 +136,9 @@ def test_a_mail_that_is_sent_again_without_an_answer_is_told(site, mailbox):
     until(lambda: operator.get("/v1/notices/conditions"))
     (found,) = operator.get("/v1/notices/conditions")
     assert (found["kind"], found["subject"], len(mailbox.mails)) == ("endpoint-repeat", "me", 2)
+    until(lambda: not operator.get("/v1/endpoints/me")["attempts"])
+    assert "needs attention" not in operator.get("/")
+    assert "may have got a message twice" in operator.get("/notices")
 
 
 def test_a_wrong_address_in_the_settings_is_refused(rig, mailbox):

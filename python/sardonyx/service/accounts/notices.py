@@ -61,6 +61,8 @@ class Fault:
 
     def is_recent(self, now: datetime) -> bool:
         """Whether it lasts, or has happened in the last 24 hours."""
+        if self.kind == "endpoint-repeat":  # it is reported only once the endpoint answers again
+            return False
         return self.until is None or (self.events > 0 and now - self.until < timedelta(days=1))
 
 
