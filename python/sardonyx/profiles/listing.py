@@ -34,7 +34,7 @@ class KeyReader:
     """Reads a document's own number, which is the last part of its id, and its date. Thread-safe."""
 
     def __init__(self, profile: Profile) -> None:
-        self._profile, self._index = profile, profile._reader(("id", "time"), 1).index
+        self._profile, self._index = profile, profile._reader(("id", "time")).index
 
     def read(self, payloads: Sequence[bytes]) -> list[tuple[str | None, int | None]]:
         """The number of each document and the ordinal of its date, also from an envelope with one document.
@@ -73,7 +73,7 @@ class ValueReader:
     """Reads the named fields of a profile as the document writes them. Thread-safe."""
 
     def __init__(self, profile: Profile) -> None:
-        self._profile, self._index = profile, profile._reader((), 1, places_of(profile.display)).index
+        self._profile, self._index = profile, profile._reader((), places_of(profile.display)).index
 
     def read(self, payload: bytes) -> dict[str, tuple[str, str]]:
         """By label, the value and the unit of each field that the document has. Raises `DocumentError`."""
