@@ -139,7 +139,7 @@ def test_changing_a_subscription_keeps_what_the_page_does_not_show(browser: Test
     fields = {"do": "save", "stream": "alerts", "subscription_id": "kept", "query": "//event"}
     refused = browser.post("/try", data=fields)
     assert refused.status_code == 422
-    assert "there is a subscription &#39;kept&#39; already" in refused.text
+    assert "there is an alert &#39;kept&#39; already" in refused.text
     assert browser.post("/try", data={**fields, "changes": "kept"}).url.path == "/subscriptions/kept"
     known = service.subscription("kept")
     assert known is not None

@@ -90,9 +90,13 @@ def test_changes_through_the_api_are_shown_on_the_second_alert(user):
         user.ok(method, f"/v1{FIRST}{path}", body)
         assert warning in user.get(SECOND)
     assert WARNING in user.get("/subscriptions")
-    left_over = user.site.service.subscription("a~second-alert")
     add_total(user, address="eva@example.org")
-    assert user.site.service.subscription("a~second-alert").number != left_over.number
+    assert listed(user, "endpoint") == {
+        "a~second-alert": "ana-example.org",
+        "a~2": "eva-example.org",
+        "a~2~second-alert": "eva-example.org",
+    }
+    user.ok("POST", "/remove-subscription/a~second-alert")
     assert WARNING not in user.get("/subscriptions")
 
 

@@ -94,17 +94,16 @@ def test_each_fault_is_shown_once_with_a_remedy(site):
     about("erp").begin("endpoint-unreachable", "it answered 410", cause="endpoint-paused")
     about("in", "s").begin("source-failing", "it is gone")
     about().event("dead-letters", "a tag is open", cause="not_well_formed")
-    about("erp").event("endpoint-loss", "too many waited")
+    about("erp").event("endpoint-repeat", "no response")
     for path in ("/health", "/notices"):
         assert texts(user, path, "//li[a]/div[p[not(@class)]]/h3") == [
             "Messages do not reach 127.0.0.1:9",
             "The source in cannot be read",
             "Documents are not well formed XML",
-            "The webhook “erp” at 127.0.0.1 has lost notifications",
         ]
     (page,) = texts(user, "/health", "//main")
     assert [page.count(text) for text in ("it answered 410", "it is gone", "not_well_formed")] == [1, 1, 0]
-    assert "4 problems need attention" in user.get("/")
+    assert "3 problems need attention" in user.get("/")
     (line,) = texts(user, "/endpoints/erp", "//*[@class = 'attempts']/li")
     assert "24 times" in line
 
