@@ -46,12 +46,11 @@ def run(*arguments: Any) -> Result:
     return CliRunner().invoke(main, list(map(str, arguments)), catch_exceptions=False)
 
 
-def draft(*documents: str, options: tuple[str, ...] = (), warning: str = "") -> dict[str, Any]:
+def draft(*documents: str, options: tuple[str, ...] = ()) -> dict[str, Any]:
     for number, document in enumerate(documents):
         Path(f"sample{number}").write_text(document, encoding="utf-8")
-    result = run("fields", *options, "sample*")
-    assert (result.exit_code, bool(result.stderr)) == (codes.FOUND, bool(warning))
-    assert warning in result.stderr
+    result = run("fields", "--names", "short", *options, "sample*")
+    assert (result.exit_code, result.stderr) == (codes.FOUND, "")
     drafted = yaml.safe_load(result.stdout)
     assert drafted["fields"].pop("rescued") == {"type": "rescued"}
     return drafted
@@ -187,6 +186,7 @@ def test_json_has_no_ancestors() -> None:
         ("price", ["12", "0.5"], "decimal(18,2)"),
         ("price", ["1" * 15 + ".125"], "decimal(38,3)"),
         ("price", ["1,5", "2"], "string"),
+        ("n", ["3.10", "3.9"], "string"),
         ("flux", ["1.5e-3", "2"], "double"),
         ("paid", ["true", "false"], "boolean"),
         ("day", ["2026-05-04", "2026-05-05+02:00"], "date"),
@@ -201,10 +201,6 @@ def test_json_has_no_ancestors() -> None:
 def test_a_drafted_type_changes_no_value(name: str, values: list[str], kind: str) -> None:
     [spec] = draft(*(f"<r><{name}>{value}</{name}></r>" for value in values))["fields"].values()
     assert spec == (f"/r/{name}" if kind == "string" else {"path": f"/r/{name}", "type": kind})
-
-
-def test_a_draft_asks_whether_numbers_are_versions() -> None:
-    draft("<r><n>3.10</n></r>", "<r><n>3.9</n></r>", warning="'n' takes 3.9 and 3.10")
 
 
 def test_a_number_that_may_be_empty_gets_a_boolean_too() -> None:
@@ -245,7 +241,7 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
         },
     }
     assert draft(first, second) == {
-        "field_options": {"namespaces": {"ns": ["urn:1", "urn:2"]}},
+        "field_options": {"trim": True, "namespaces": {"ns": ["urn:1", "urn:2"]}},
         "fields": {
             "root": "local-name(/*)",
             "no": "/ns:o/@no",

@@ -13,14 +13,11 @@ from click.testing import CliRunner
 from sardonyx import Broker, Document, Fields, Limits, read_documents, read_tables
 from sardonyx.cli import main
 from sardonyx.fields import exploding
-from sardonyx.fields.drafts import Columns, Draft, Outline, dumps, find_dump, samples
+from sardonyx.fields.drafts import Columns, Draft, Naming, Outline, dumps, find_dump, samples
 from sardonyx.inputs.documents import FileReader
 
 pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
 
-VERSIONS = (
-    "'firmware' takes 3.9 and 3.10 for numbers (are they versions or codes? If they are measurements, nothing is lost)"
-)
 ROWS = "<row n='1'/>" * 30
 MANY_ROWS = ROWS * 4
 HEADERS = "<id>1</id><day>2</day><buyer>3</buyer><seller>4</seller>"
@@ -40,9 +37,8 @@ def outline_of(*documents: str) -> Outline:
 
 def row_of(document: str, outline: Outline | None = None) -> dict[str, Any]:
     """The cells that are not null, with only the texts of rescued values."""
-    [row] = (
-        Broker().match_batch([document], fields=Columns(outline or outline_of(document)).fields()).fields.to_pylist()
-    )
+    fields = Columns(outline or outline_of(document), Naming("short")).fields()
+    [row] = Broker().match_batch([document], fields=fields).fields.to_pylist()
     row["rescued"] = row["rescued"] and [entry["text"] for entry in row["rescued"]]
     return {name: cell for name, cell in row.items() if cell is not None}
 
@@ -149,7 +145,7 @@ def test_an_empty_element_shows_in_a_column(other: str, content: str, row: dict[
 
 
 @pytest.mark.parametrize("texts", [["1974", "1975", "1974-12-25"], ["1974-12-25", "1974-12", "1975"]])
-@pytest.mark.parametrize("options", [{}, {"samples": 1}, {"samples": 1, "names": "path"}])
+@pytest.mark.parametrize("options", [{}, {"samples": 1}, {"samples": 1, "names": "short"}])
 def test_years_among_dates_stay_text(texts, options):
     content = "".join(f"<r><date>{text}</date></r>" for text in texts)
     tables = read_tables(content.encode(), record="r", **options)
@@ -199,7 +195,7 @@ def test_versions_stay_apart(content: str, around: str) -> None:
 @pytest.mark.parametrize(
     ("name", "texts", "message"),
     [
-        ("firmware", ["3.9", "3.10"], VERSIONS),
+        ("firmware", ["3.9", "3.10"], None),
         ("price", ["2.1", "2.10"], None),
         ("firmware", ["2.1", "2.10", "2.1.1"], None),
         (
@@ -214,11 +210,7 @@ def test_versions_stay_apart(content: str, around: str) -> None:
         ),
         ("at", ["2026-05-04T01:00:00+00:00", "2026-05-04T01:00:00Z"], None),
         ("at", ["2026-05-04 01:00:00"], None),
-        (
-            "firmware",
-            ["3.11", "-3.8", "3.10", " 3.9"],
-            VERSIONS,
-        ),
+        ("firmware", ["3.11", "-3.8", "3.10", " 3.9"], None),
         (
             "at",
             ["2026-05-04T01:00:00Z", "2026-05-04T01:00:00-03:30"],
@@ -228,7 +220,7 @@ def test_versions_stay_apart(content: str, around: str) -> None:
         ("on", ["2026-05-04", "2026-05-04Z", "2026-05-04-00:00"], None),
     ],
 )
-@pytest.mark.parametrize("options", [{}, {"samples": 1}, {"samples": 1, "names": "path"}])
+@pytest.mark.parametrize("options", [{}, {"samples": 1}, {"samples": 1, "names": "short"}])
 def test_a_type_that_drops_a_spelling_is_named(name, texts, message, options, caplog, tmp_path) -> None:
     caplog.set_level("INFO", "sardonyx")
     documents = [f"<r><{name}>{text}</{name}></r>" for text in texts]
@@ -333,7 +325,11 @@ def test_nothing_around_the_records_vanishes() -> None:
 
 @pytest.mark.parametrize(
     ("limit", "record", "options", "lines"),
-    [(5000, None, ["--explode", "row"], 120), (5000, None, ["--explode", "late"], 2), (1200, "/d/*", [], 122)],
+    [
+        (5000, None, ["--explode", "row"], 120),
+        (5000, None, ["--explode", "late"], 2),
+        (1200, "/d/* with ancestors", [], 122),
+    ],
 )
 def test_the_command_splits_only_a_dump_that_it_cannot_read_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: int, record: str | None, options: list[str], lines: int

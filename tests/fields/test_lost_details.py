@@ -146,7 +146,8 @@ def test_a_path_that_finds_only_nulls_is_not_called_wrong(rescued):
 
 def test_short_names_tell_of_namespaces_that_share_a_column(caplog):
     caplog.set_level("INFO", "sardonyx")
-    assert read_tables(b"<r><a xmlns='urn:x'>1</a></r><r><a xmlns='urn:y'>1</a></r>", record="r").report.documents
+    documents = ["<r><a xmlns='urn:x'>1</a></r>", "<r><a xmlns='urn:y'>1</a></r>"]
+    assert read_tables(documents, names="short").report.documents
     assert "share their columns: urn:x and urn:y" in caplog.text
 
 

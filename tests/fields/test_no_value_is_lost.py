@@ -18,7 +18,7 @@ import yaml
 from lxml import etree
 
 from sardonyx import Broker, Document, Fields, Limits, read_tables
-from sardonyx.fields.drafts import Columns, Draft
+from sardonyx.fields.drafts import Columns, Draft, Naming
 from tests.support.lost_values import WrongRowError, lost_values, values_in
 from tests.support.shared_data import DATA
 
@@ -79,7 +79,7 @@ def load(samples: list[bytes], documents: list[bytes]) -> tuple[dict[str, Any], 
     """The draft as its YAML has it, and the report for the documents."""
     draft = Draft(Limits())
     draft.sample(Document("sample", sample) for sample in samples)
-    written = yaml.load(Columns(draft.outline()).yaml(), yaml.CSafeLoader)
+    written = yaml.load(Columns(draft.outline(), Naming("short")).yaml(), yaml.CSafeLoader)
     fields = Fields(written["fields"], **written.get("field_options", {}))
     return written, Broker().match_batch(documents, fields=fields)
 

@@ -202,7 +202,7 @@ def test_a_decimal_grows_with_late_values_as_far_as_the_schema_allows():
 def test_each_root_has_the_types_of_its_own_declaration():
     write(parent("x", leaf("n", "xs:int"), parent("flag", options=OPTIONAL)) + parent("y", leaf("n", "xs:date")))
     table = read_tables(b"<x><n>1</n></x><y><n>2026-05-04</n></y>", record="*", xsd="main.xsd")["documents"]
-    assert [str(table[name].type) for name in ("n", "y_n", "flag_exists")] == ["int32", "date32[day]", "bool"]
+    assert [str(table[name].type) for name in ("x__n", "y__n", "x__flag_exists_")] == ["int32", "date32[day]", "bool"]
 
 
 def test_roots_and_records():
@@ -273,7 +273,7 @@ def test_the_printed_draft_reads_documents():
     nil = '<price unit="USD" xmlns:i="http://www.w3.org/2001/XMLSchema-instance" i:nil="true"/>'
     document = f'<r><price unit="EUR">1.5</price>{nil}<x xmlns="urn:x">more</x></r>'
     (row,) = Broker().match_batch([document], fields=Fields.read("fields.yaml")).fields.to_pylist()
-    assert [tuple(price.values()) for price in row["price"]] == [(Decimal("1.5"), "EUR"), (None, "USD")]
+    assert [(price["value_"], price["_unit"]) for price in row["price"]] == [(Decimal("1.5"), "EUR"), (None, "USD")]
     assert [value["text"] for value in row["rescued"]] == ["more"]
 
 

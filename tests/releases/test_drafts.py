@@ -1,4 +1,4 @@
-"""The drafts of releases keep their tables, and new drafts keep the names of their columns."""
+"""The drafts of releases keep their tables, and new drafts with short names keep the names of their columns."""
 
 import json
 import re
@@ -88,9 +88,20 @@ def test_a_saved_draft_keeps_its_short_names_and_padded_values(folder: Path) -> 
     ]
 
 
-@pytest.mark.parametrize(("release", "name", "layout"), [case for case in CASES if case != SHARED_TABLE])
+@pytest.mark.parametrize(
+    ("release", "name", "layout"), [case for case in CASES if case != SHARED_TABLE and case[1] != "notices"]
+)
 def test_a_path_that_had_a_column_keeps_its_name_in_a_new_draft(folder: Path, name: str, layout: str) -> None:
-    assert differences(rows_of(released(folder, name, layout)["drafted"]), rows_of(drafts.drafted(name, layout))) == []
+    names = () if "--names" in drafts.INPUTS[name][0] else ("--names", "short")
+    new = drafts.drafted(name, layout, *names)
+    assert differences(rows_of(released(folder, name, layout)["drafted"]), rows_of(new)) == []
+
+
+@pytest.mark.parametrize("release", ["30c70b4"])
+def test_a_new_draft_differs_in_padding_and_in_long_times(folder: Path) -> None:
+    old, new = released(folder, "notices", "plain")["drafted"], drafts.drafted("notices", "plain", "--names", "short")
+    changed = {re.sub(r"/\d+", "", each.split()[0]) for each in differences(rows_of(old), rows_of(new))}
+    assert changed == {f"/documents/{name}" for name in ("region", "sent", "name", "blank", "lot/code", "lot/title")}
 
 
 @pytest.mark.parametrize("release", VERSIONS)
@@ -99,8 +110,8 @@ def test_python_drafts_the_same_names(folder: Path, tmp_path: Path, monkeypatch:
     monkeypatch.chdir(tmp_path)
     drafts.write_files()
     for name, tables in {
-        "sampled invoices": read_tables("invoices", samples=2, linked=True),
-        "orders": read_tables("orders", xsd="order.xsd", linked=True),
+        "sampled invoices": read_tables("invoices", names="short", samples=2, linked=True),
+        "orders": read_tables("orders", names="short", xsd="order.xsd", linked=True),
     }.items():
         rows = json.loads(json.dumps({table: tables[table].to_pylist() for table in tables}, default=str))
         assert differences(rows_of(released(folder, name, "linked")["drafted"]), rows) == []

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from sardonyx.cli import main
 from tests.support.shared_data import DATA, needs_data
 
-OPTIONS = pytest.mark.parametrize("options", [[], ["--names", "path", "--linked"]], ids=["default", "linked"])
+OPTIONS = pytest.mark.parametrize("options", [[], ["--linked"]], ids=["default", "linked"])
 CLEAN_FOLDERS = [
     *(f"docs/{name}" for name in ("factbook", "gpx", "invoices-xrechnung", "iso20022", "jats-elife", "maven-pom")),
     *(f"docs/{name}" for name in ("nasa", "newsml-g2", "sigmod", "voevent", "xmark")),
@@ -68,7 +68,9 @@ def test_a_header_that_the_records_lack_is_named(content):
 def test_a_warning_has_one_example():
     versions = "".join(f"<part{n}>3.9</part{n}><part{n}>3.10</part{n}>" for n in range(12))
     Path("in.xml").write_text(f"<r>{versions}</r>")
-    (warning,) = warnings_of("in.xml")
+    fields = "".join(f"part{n}: [/r/part{n}, array<double>], " for n in range(12))
+    Path("fields.yaml").write_text(f"fields: {{{fields}rescued: {{type: rescued}}}}")
+    (warning,) = warnings_of("in.xml", "--fields", "fields.yaml")
     assert (warning.count("3.10"), "(and 11 more)" in warning) == (1, True)
 
 
@@ -81,10 +83,10 @@ def test_a_warning_has_one_example():
 )
 def test_unrelated_namespaces_in_one_column_get_a_warning(content, message):
     Path("in.xml").write_text(f"<r>{content}</r>")
-    (warning,) = warnings_of("in.xml")
+    (warning,) = warnings_of("in.xml", "--names", "short")
     assert message in warning
 
 
 def test_path_names_keep_namespaces_apart():
     Path("in.xml").write_text("<r><x xmlns='urn:buyer'>1</x><x xmlns='urn:seller'>2</x></r>")
-    assert warnings_of("in.xml", "--names", "path") == []
+    assert warnings_of("in.xml") == []

@@ -40,7 +40,7 @@ def test_nulls_do_not_give_distinct_values_a_dictionary(tmp_path):
 
 
 def test_a_saved_draft_serves_convert_and_match():
-    result = run("convert in.xml --linked --save-fields f.yaml -o first")
+    result = run("convert in.xml --names short --linked --save-fields f.yaml -o first")
     assert (result.exit_code, result.stderr) == (codes.FOUND, "")
     assert result.stdout.splitlines() == [
         "2 documents (--record '/posts/*'): 0 dead letters, 0 rescued values",
@@ -57,7 +57,7 @@ def test_a_saved_draft_serves_convert_and_match():
 @pytest.mark.parametrize("command", ["convert", "match"])
 @pytest.mark.parametrize("later", [DUMP.replace("<posts>", "<posts site='de'>"), "<users><user n='1'/></users>"])
 def test_a_saved_draft_refuses_values_outside_its_records(command, later):
-    run("convert in.xml --save-fields f.yaml -o first")
+    run("convert in.xml --names short --save-fields f.yaml -o first")
     assert run(f"{command} --fields f.yaml -o o.csv -", input=later).exit_code == codes.REFUSED
 
 
@@ -71,12 +71,13 @@ def test_parquet_has_the_paths_and_the_calendar():
     Path("in.xml").write_text("<r id='7'><all><l><n>1</n></l><l><n>2</n><x/></l></all></r>")
     run("convert in.xml -o out.parquet")
     metadata = pq.read_metadata("out.parquet").metadata
-    paths = {"id": "/r/@id", "l": "/r/all/l", "l.n": "/r/all/l/n", "l.x": "/r/all/l/x", "l.x_exists": "/r/all/l/x"}
+    paths = {"_id": "/r/@id", "all__l": "/r/all/l", "all__l.n": "/r/all/l/n"}
+    paths |= {"all__l.x": "/r/all/l/x", "all__l.x_exists_": "/r/all/l/x"}
     assert (json.loads(metadata[b"sardonyx.paths"]), metadata[b"org.apache.spark.version"]) == (paths, b"3.5.0")
     run("convert in.xml --linked -o linked")
     run("convert in.xml --explode l -o exploded.parquet")
-    for file in ("linked/l.parquet", "exploded.parquet"):
-        assert pq.read_schema(file).field("n").metadata[b"sardonyx.path"] == b"/r/all/l/n"
+    for file, name in {"linked/all__l.parquet": "n", "exploded.parquet": "all__l__n"}.items():
+        assert pq.read_schema(file).field(name).metadata[b"sardonyx.path"] == b"/r/all/l/n"
 
 
 def test_messages_name_the_flags_of_the_command():
@@ -97,12 +98,12 @@ def test_the_saved_draft_is_the_extended_one():
     Path("in.xml").write_text("<posts><post><a>x</a></post><post><b>y</b><b>z</b></post></posts>")
     assert run("convert in.xml --samples 1 --linked --save-fields f.yaml -o first").stderr == ""
     run("convert in.xml --linked --fields f.yaml -o second")
-    assert (contents("first"), "b.parquet" in contents("first")) == (contents("second"), True)
+    assert (contents("first"), "post__b.parquet" in contents("first")) == (contents("second"), True)
 
 
-def test_the_printed_draft_can_have_names_by_path():
+def test_the_printed_draft_has_names_by_path():
     Path("in.xml").write_text("<invoice id='1'><seller><iban>x</iban></seller></invoice>")
-    assert list(yaml.safe_load(run("fields --names path in.xml").stdout)["fields"]) == [
+    assert list(yaml.safe_load(run("fields in.xml").stdout)["fields"]) == [
         "_id",
         "seller__iban",
         "rescued",
@@ -141,14 +142,13 @@ def test_no_document_gives_an_empty_table():
     assert Path("out.csv").read_text("utf-8-sig") == "document_id,n\n"
 
 
-def test_a_second_run_names_stale_tables_and_spares_its_input():
+def test_a_second_run_removes_stale_tables_and_spares_its_input():
     run("convert in.xml --linked -o out")
-    assert "such as out/a.parquet" in run("convert in.xml -o out --overwrite").stderr
+    assert run("convert in.xml -o out --overwrite").stderr == ""
+    assert sorted(contents("out")) == ["dead_letters.parquet", "documents.parquet"]
     Path(f"out/.documents.parquet-{'0' * 32}").touch()
     Path("late.xml").write_text("<rows><row a='1'/><row b='2'/></rows>")
     assert run("convert late.xml --samples 1 -o out --overwrite").stderr.count("unfinished files") == 1
-    run("convert in.xml --linked -o p.csv")
-    assert "such as p.a.csv" in run("convert in.xml -o p.csv --overwrite").stderr
     Path("a.dtd").write_text("<!ENTITY e 'x'>")
     assert "is read by this command" in run("convert in.xml --dtd a.dtd --save-fields a.dtd -o out --overwrite").stderr
     assert "is read by this command" in run("convert . -o out --overwrite").stderr
@@ -205,5 +205,5 @@ def test_a_draft_that_cannot_be_saved_leaves_no_tables():
 
 def test_explode_prefers_an_array_inside_the_records_to_the_records_of_that_name():
     Path("in.xml").write_text("<lines>" + "<line><id>1</id><d><line>a</line><line>b</line></d></line>" * 2 + "</lines>")
-    assert run("convert in.xml --explode line -o out.parquet").exit_code == codes.FOUND
+    assert run("convert in.xml --names short --explode line -o out.parquet").exit_code == codes.FOUND
     assert pq.read_table("out.parquet")["line"].to_pylist() == ["a", "b"] * 2

@@ -52,7 +52,7 @@ def test_values_that_no_column_holds_cause_no_second_pass_and_go_to_the_log(capl
 def test_an_extended_draft_keeps_the_names_and_strings_of_the_sample():
     first = "<seller><iban>S</iban></seller><account>12345678</account><price>1.50</price>"
     later = "<iban>own</iban><buyer><iban>B</iban></buyer><account>12</account><price unit='kg'>2</price><price/>"
-    table = read_tables(dump(first, later), samples=1)["documents"]
+    table = read_tables(dump(first, later), names="short", samples=1)["documents"]
     paths = {column.name: column.metadata[b"sardonyx.path"] for column in table.schema if column.metadata}
     assert (paths["iban"], paths["price"]) == (b"/row/seller/iban", b"/row/price")
     assert (table["account"].to_pylist(), table["rescued"].null_count) == (["12345678", "12"], 2)
@@ -103,8 +103,10 @@ def test_a_decimal_comma_counts_wherever_it_comes(names, other, expected, monkey
 
 def test_a_late_spelling_is_named_after_the_draft_is_extended(caplog, monkeypatch):
     monkeypatch.setattr(converter, "_BATCH_DOCUMENTS", 1)
-    assert read_tables(dump("<n>3.9</n>", "<n>3.10</n>", "<new>x</new>"), samples=1).report.rescued_values == 0
-    assert caplog.text.count("3.9 and 3.10") == 1
+    caplog.set_level("INFO", "sardonyx")
+    times = "<at>2026-05-04T10:00:00Z</at>", "<at>2026-05-04T10:00:00+02:00</at>"
+    assert read_tables(dump(*times, "<new>x</new>"), samples=1).report.rescued_values == 0
+    assert caplog.text.count("without offsets") == 1
 
 
 @pytest.mark.parametrize("is_pipe", [False, True])
@@ -112,7 +114,7 @@ def test_a_stream_and_a_pipe_keep_their_draft_and_name_the_remedy(is_pipe):
     tables = read_tables(io.BytesIO(SORTED) if is_pipe else SORTED, samples=5)
     with pytest.warns(UserWarning, match="300 values.*only the first 5 of 300 documents.*--samples"):
         table = tables["documents"] if is_pipe else tables.stream().read_all()
-    assert table.column_names == ["document_id", "n", "rescued"]
+    assert table.column_names == ["document_id", "row__n", "rescued"]
     if not is_pipe:
         with pytest.warns(UserWarning, match="--samples"):
             assert tables["documents"] == table
@@ -124,8 +126,14 @@ def test_each_set_of_blank_attributes_extends_the_draft():
 
 
 def test_late_tables_and_arrays_can_be_asked_for():
-    assert list(read_tables(SORTED, samples=5, linked=True)) == ["documents", "tag", "rescued", "dead_letters"]
-    assert read_tables(SORTED, samples=5, linked=True)["tag"].num_rows == 200
+    assert list(read_tables(SORTED, samples=5, linked=True)) == [
+        "documents",
+        "row",
+        "row__tag",
+        "rescued",
+        "dead_letters",
+    ]
+    assert read_tables(SORTED, samples=5, linked=True)["row__tag"].num_rows == 200
     assert read_tables(SORTED, samples=5, explode="tag")["documents"].num_rows == 400
     read_tables(SORTED, samples=5).save_fields("draft.yaml")
     assert read_tables(SORTED, "draft.yaml").report.rescued_values == 0
@@ -164,7 +172,7 @@ def test_the_second_pass_repeats_no_warning_and_no_dead_letter():
     ],
 )
 def test_later_documents_neither_move_nor_rewrite_a_column_with_a_short_name(first, later, column, value, rescued):
-    rows = read_tables(dump(first, later), record="row", samples=1)["documents"].to_pylist()
+    rows = read_tables(dump(first, later), record="row", names="short", samples=1)["documents"].to_pylist()
     assert rows[0][column] == value
     assert rescued in str(rows[1]["rescued"])
 

@@ -59,7 +59,7 @@ def test_the_rescued_column_is_no_array_to_explode(caplog):
 def test_a_file_with_another_root_or_without_records_is_read_whole(samples):
     paths = files(*["<suites><suite name='a'/><suite name='b'/></suites>"] * 8, "<suite name='c'/>", "<suites n='0'/>")
     tables = read_tables(paths, samples=samples)
-    rows = tables["documents"].select(["document_id", "name", "suite_name", "n"]).to_pylist()
+    rows = tables["documents"].select(["document_id", "suites__suite___name", "suite___name", "suites___n"]).to_pylist()
     assert [tuple(row.values()) for row in rows[-3:]] == [
         ("7.xml@25", "b", None, None),
         ("8.xml", None, "c", None),
@@ -91,8 +91,8 @@ def test_linked_kinds_have_a_table_each(names):
 
 @pytest.mark.parametrize("record", [None, "/export/*", "/export/* with ancestors"])
 def test_a_trailer_shares_no_column_with_the_records(record):
-    def column(name, table="documents", **options):
-        return read_tables(EXPORT, record=record, **options)[table][name].drop_null().to_pylist()
+    def column(name, table="documents", names="short", **options):
+        return read_tables(EXPORT, record=record, names=names, **options)[table][name].drop_null().to_pylist()
 
     sales = "sale_amount" if record and "ancestors" in record else "amount"
     assert (column(sales), column("trailer_amount")) == ([1] * 500, [500])
@@ -182,7 +182,7 @@ def test_the_record_that_was_found_gives_the_same_tables():
 
 def test_an_array_with_the_name_of_its_record_is_no_kind():
     tables = read_tables(b"<l><item><item a='1'/><item a='2'/></item></l>", record="item with ancestors", linked=True)
-    assert tables["item"].column_names == ["document_id", "item_index", "a"]
+    assert tables["item__item"].column_names == ["document_id", "item_index", "item__item_index", "_a"]
 
 
 def test_linked_tables_split_only_large_files():
@@ -203,12 +203,12 @@ def test_exploded_records_have_their_header_or_a_warning(names, limits, caplog):
 
 def test_a_kind_with_only_text_has_a_table_of_its_name():
     tables = read_tables(b"<d><total>1</total><sale n='2'/></d>", record="/d/*", linked=True)
-    assert (tables["total"]["total"].to_pylist(), tables["sale"]["n"].to_pylist()) == ([1], [2])
+    assert (tables["total"]["total"].to_pylist(), tables["sale"]["_n"].to_pylist()) == ([1], [2])
 
 
 def test_records_that_a_user_names_together_share_their_columns():
     table = read_tables(EXPORT, record="sale|trailer")["documents"]
-    assert (table.column_names, table["amount"].null_count) == (["document_id", "root", "amount", "rescued"], 0)
+    assert (table.column_names, table["amount"].null_count) == (["document_id", "root_", "amount", "rescued"], 0)
 
 
 def test_very_many_names_of_records_are_one_kind(caplog):
@@ -220,7 +220,7 @@ def test_very_many_names_of_records_are_one_kind(caplog):
 
 def test_splitting_the_files_of_one_root_renames_no_column_of_another():
     paths = files("<a><meta role='x'/></a>", "<groups><group role='y'/><group role='z'/></groups>")
-    assert read_tables(paths)["documents"]["role"].to_pylist() == ["x", None, None]
+    assert read_tables(paths, names="short")["documents"]["role"].to_pylist() == ["x", None, None]
 
 
 @pytest.mark.parametrize(
@@ -238,7 +238,7 @@ def test_splitting_the_files_of_one_root_renames_no_column_of_another():
 )
 def test_a_draft_has_only_the_options_that_its_tables_need(others, options, has_plain_id, has_file_keys):
     paths = files("<posts><head n='0'/><post n='1'/><post n='2'/></posts>", *others)
-    (tables := read_tables(paths, **options)).save_fields("draft.yaml")
+    (tables := read_tables(paths, **{"names": "short"} | options)).save_fields("draft.yaml")
     assert ("record_kinds: true" in Path("draft.yaml").read_text()) == has_file_keys
     assert ("whole_files: true" in Path("draft.yaml").read_text()) == has_plain_id
     assert any("file_offset" in schema.names for schema in tables.schemas.values()) == has_file_keys

@@ -43,7 +43,7 @@ def test_a_dump_is_found_in_every_source_and_its_ids_are_offsets(kind, count):
     }[kind]
     rows = read_tables(source, samples=2)["documents"].to_pydict()
     assert rows["document_id"] == [f"{name}@{tag.start()}" for tag in re.finditer(b"<post ", dump)]
-    assert (list(map(int, rows["n"])), rows["by"]) == (list(range(count)), ["Zoë"] * count)
+    assert (list(map(int, rows["post___n"])), rows["post__by"]) == (list(range(count)), ["Zoë"] * count)
 
 
 @pytest.mark.parametrize(("record", "layout", "separator"), [("*", b"%b", b"\n"), ("all", b'{"all": [%b]}', b" , ")])
@@ -92,7 +92,7 @@ def test_a_saved_draft_gives_the_same_tables(record):
 def test_a_new_value_outside_the_records_is_a_dead_letter(start, value, encoding):
     later = f"{start}<post n='1'><by>A</by></post></posts>".encode(encoding)
     with pytest.warns(UserWarning, match="dead letter"):
-        tables = dict(read_tables(later, read_tables(posts(3)).fields))
+        tables = dict(read_tables(later, read_tables(posts(3), names="short").fields))
     (letter,) = tables["dead_letters"].to_pylist()
     assert (tables["documents"]["by"].to_pylist(), letter["document_id"]) == (["A"], "-")
     assert value in letter["message"]
@@ -134,7 +134,7 @@ def test_dead_letters_name_their_records_and_files():
 
 def test_the_report_counts_rescued_values_and_repairs():
     dump = b"<posts><post><by>Q&A</by></post><post><by>B</by><new>1</new><new>2</new></post></posts>"
-    tables = read_tables(io.BytesIO(dump), samples=1, repair=True, linked=True)
+    tables = read_tables(io.BytesIO(dump), samples=1, names="short", repair=True, linked=True)
     with pytest.warns(UserWarning, match="/post/new|bare_ampersand") as told:
         report = tables.report
     assert (report.rescued_paths, report.repairs, len(told)) == ({"/post/new": 2}, {"bare_ampersand": 1}, 2)
@@ -146,12 +146,12 @@ def test_the_report_counts_rescued_values_and_repairs():
     [
         ("nowhere", {}, FileNotFoundError, "nowhere"),
         ("<a/>", {}, TypeError, "as bytes"),
-        ([b"<a/>"], {}, TypeError, "match_batch"),
+        ([b"<a/>", 7], {}, TypeError, "a document must be"),
         (io.StringIO("<a/>"), {}, TypeError, "binary mode"),
         (b"<a>&</a>", {}, SettingsError, "nothing to draft.*limits.repair"),
         (b"<a/><a/>", {}, SettingsError, r"--record '\*'"),
         (b"<a/>", {"names": "long"}, SettingsError, "short or path"),
-        (b"<a/>", {"names": "path", "fields": NUMBER}, SettingsError, "for drafting"),
+        (b"<a/>", {"names": "short", "fields": NUMBER}, SettingsError, "for drafting"),
         (b"<a><b/><b/></a>", {"explode": "c"}, SettingsError, r"one of the arrays b\. "),
         (b"<a><b/></a>", {"explode": "c"}, SettingsError, "there is none.*element.*the input lacks it"),
         (b"<a/>", {"samples": 0}, SettingsError, "at least 1"),
@@ -196,7 +196,7 @@ def test_match_batch_takes_what_read_documents_yields():
     report = Broker().match_batch([*documents, b"<"], fields=NUMBER)
     assert report.fields["n"].to_pylist() == [1, None, None, None]
     letters = [(letter.document_id, letter.kind, letter.line) for letter in report.dead_letters(report.document_ids)]
-    assert [letter.document_id for letter in report.dead_letters()] == ["2", "3", "1"]
+    assert [letter.document_id for letter in report.dead_letters()] == ["d.xml#2", "3", "d.xml#1"]
     assert letters == [("d.xml#2", "not_well_formed", 2), ("3", "not_well_formed", 1), ("d.xml#1", "cast", None)]
 
 

@@ -13,12 +13,13 @@ from typing import Literal
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, RECORD
-from sardonyx.cli.fields import EXPLODE, FIELD, FIELD_LANGUAGE, FIELDS_FILE, NAMES, fields_of
+from sardonyx.cli.documents import EXTRACT, PAYLOAD, RECORD
+from sardonyx.cli.fields import ALL_STRINGS, EXPLODE, FIELD, FIELD_LANGUAGE, FIELDS_FILE, NAMES, NULL_VALUES, fields_of
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.errors import SettingsError
 from sardonyx.explanation import printable
 from sardonyx.fields.drafts import SAMPLES
+from sardonyx.fields.drafts.outline import first_few
 from sardonyx.fields.drafts.schemas import is_schema
 from sardonyx.tables.converter import with_flags
 from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS
@@ -29,9 +30,9 @@ from sardonyx.wording import counted
 _SHOWN_TABLES = 20
 _SECTIONS = {
     "Tables": ("--output", "--format", "--linked", "--explode", "--overwrite"),
-    "Drafted fields": ("--names", "--samples", "--save-fields"),
+    "Drafted fields": ("--names", "--null-value", "--all-strings", "--samples", "--save-fields"),
     "Given fields": ("--fields", "--field", "--field-language", "--ignore-namespaces"),
-    "Documents": ("--record", "--extract", "--dtd", "--repair"),
+    "Documents": ("--record", "--payload", "--extract", "--dtd", "--repair"),
 }
 
 
@@ -42,17 +43,22 @@ _SECTIONS = {
               help="The format of the files in a folder.  [default: parquet]")  # fmt: skip
 @click.option("--linked", is_flag=True, help="Write a table for each array and kind of record, with its parent's keys.")
 @EXPLODE
-@click.option("--overwrite", is_flag=True, help="Replace files that exist.")
+@click.option(
+    "--overwrite", is_flag=True, help="Replace files that exist, and remove the former conversion's other tables."
+)
 @FIELDS_FILE
 @FIELD
 @FIELD_LANGUAGE
 @click.option("--ignore-namespaces", is_flag=True, help="Ignore namespaces in the paths of --field and --fields.")
 @NAMES
+@NULL_VALUES
+@ALL_STRINGS
 @click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
               help="From how many documents to begin the draft. The draft of a pipe is not extended.")  # fmt: skip
 @click.option("--save-fields", "draft_path", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE",
               help="Save the draft, so that --fields gives later files the same columns.")  # fmt: skip
 @RECORD
+@PAYLOAD
 @EXTRACT
 @click.option("--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
               help="The DTD from which the files get their entities.")  # fmt: skip
@@ -72,10 +78,13 @@ def convert(
     field_specs: dict[str, tuple[str, str]],
     field_language: str | None,
     ignore_namespaces: bool,
-    names: Literal["short", "path"],
+    names: Literal["path", "short"],
+    null_values: tuple[str, ...],
+    all_strings: bool,
     samples: int,
     draft_path: Path | None,
     record: str | None,
+    payload: str,
     extract: str | None,
     dtd: str | None,
     repair: bool,
@@ -92,7 +101,7 @@ def convert(
 
     \b
     Examples:
-      sardonyx convert posts.xml.gz --names path -o posts.parquet
+      sardonyx convert posts.xml.gz -o posts.parquet
       sardonyx convert invoice.xsd january/ --linked --save-fields invoice.yaml -o tables/
       sardonyx convert february.zip --fields invoice.yaml --explode line -o lines.csv
     """
@@ -105,7 +114,10 @@ def convert(
             linked=linked,
             explode=explode,
             record=record,
+            payload=payload,
             names=names,
+            null_values=null_values,
+            all_strings=all_strings,
             xsd=schemas,
             samples=samples,
             repair=repair,
@@ -159,6 +171,8 @@ def _print_summary(report: TablesReport, paths: Mapping[str, Path], found_record
     letters = counted(report.rows[DEAD_LETTERS], "dead letter")
     rescued = counted(report.rescued_values, "rescued value")
     click.echo(printable(f"{counted(report.documents, 'document')}{split}: {letters}, {rescued}"))
+    if report.truncated_times:
+        click.echo(printable(f"digits below a microsecond were cut from {first_few(list(report.truncated_times))}"))
     filled = [name for name in paths if report.rows[name]]
     for name in filled[:_SHOWN_TABLES]:
         click.echo(printable(f"{paths[name]}: {counted(report.rows[name], 'row')}"))

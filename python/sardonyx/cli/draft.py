@@ -9,8 +9,8 @@ from typing import Literal
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, RECORD, read_all
-from sardonyx.cli.fields import NAMES
+from sardonyx.cli.documents import EXTRACT, PAYLOAD, RECORD, read_all
+from sardonyx.cli.fields import ALL_STRINGS, NAMES, NULL_VALUES
 from sardonyx.errors import SettingsError
 from sardonyx.fields.declarations import declared
 from sardonyx.fields.details import LostDetails
@@ -26,6 +26,7 @@ from sardonyx.wording import counted
 
 @click.command("fields")
 @RECORD
+@PAYLOAD
 @EXTRACT
 @click.option("--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
               help="The DTD from which the files get their entities.")  # fmt: skip
@@ -33,6 +34,8 @@ from sardonyx.wording import counted
 @click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
               help="How many of the first documents to read.")  # fmt: skip
 @NAMES
+@NULL_VALUES
+@ALL_STRINGS
 @click.option("--root", metavar="NAME",
               help="The root element, for a schema without samples.  [default: all outermost elements]")  # fmt: skip
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -40,11 +43,14 @@ from sardonyx.wording import counted
 def draft_fields(
     context: click.Context,
     record: str | None,
+    payload: str,
     extract: str | None,
     dtd: str | None,
     limits: dict[str, str],
     samples: int,
-    names: Literal["short", "path"],
+    names: Literal["path", "short"],
+    null_values: tuple[str, ...],
+    all_strings: bool,
     root: str | None,
     documents: tuple[str, ...],
 ) -> None:
@@ -70,7 +76,9 @@ def draft_fields(
         raise click.UsageError("--root is for a schema alone; samples and --record choose the root element themselves")
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd)
-        reader, naming = FileReader.of(record, settings.dtd, settings.limits, extract), Naming(names, OWN_COLUMNS.names)
+        reader = FileReader.of(record, settings.dtd, settings.limits, extract)
+        reader = replace(reader, payload=payload, needs_records=record is None)
+        naming = Naming(names, OWN_COLUMNS.names, null_values=null_values, all_strings=all_strings)
         draft, files = new_draft(settings.limits, naming), list(common.expand(sources))
         dump = find_dump([name for name in files if isinstance(name, str)], reader, is_stable=names == "path")
         letters, has_more = _sample(draft, files, reader, samples)
@@ -81,7 +89,7 @@ def draft_fields(
             )
         elif dump:
             remarks.append(dump.note)
-            reader = replace(reader, record=dump.record)
+            reader = replace(reader, record=dump.record, needs_records=False)
             letters, has_more = _sample(draft, files, reader, samples)
         if letters:
             common.console(stderr=True).print(common.refusals("Dead letters", letters))

@@ -58,10 +58,15 @@ EXPLODE = click.option(
     "structs become columns.",
 )  # fmt: skip
 NAMES = click.option(
-    "--names", type=click.Choice(["short", "path"]), default="short", show_default=True,
+    "--names", type=click.Choice(["path", "short"]), default="path", show_default=True,
     help="How to name drafted columns. A name by path, such as seller__iban, means the same whatever else the files "
     "hold. A short name, such as iban, may mean another path in other files.",
 )  # fmt: skip
+NULL_VALUES = click.option(
+    "--null-value", "null_values", multiple=True, metavar="TEXT",
+    help="A text that means null in the drafted columns, such as N/A. May be repeated.",
+)  # fmt: skip
+ALL_STRINGS = click.option("--all-strings", is_flag=True, help="Draft each value as a string, without a type.")
 FIELD_LANGUAGE = click.option(
     "--field-language", type=click.Choice(["xpath", "xpath3"]),
     help="The language of the fields' paths. With xpath3, sum(//price/xs:decimal(.)) is exact.  [default: xpath]",

@@ -12,12 +12,22 @@ import pyarrow as pa
 from sardonyx.errors import SettingsError
 from sardonyx.model import is_unicode
 
-__all__ = ["MOST_LEVELS", "PATH_KEY", "Field", "FieldSpec", "as_list", "declared", "each_field", "is_numbering"]
+__all__ = [
+    "MOST_LEVELS",
+    "PATH_KEY",
+    "Field",
+    "FieldSpec",
+    "as_list",
+    "declared",
+    "each_field",
+    "is_numbering",
+    "null_texts",
+]
 
 type FieldSpec = str | Sequence[str] | Mapping[str, Any]
 """A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `text`,
-`format`, `time_zone` and `decimal_mark`; a mapping with `fields`, and `path` (a struct) or `each` (an array of
-structs); or a mapping with the `type` `rescued`, and optionally `ignore`."""
+`format`, `time_zone`, `decimal_mark`, `trim` and `null_values`; a mapping with `fields`, and `path` (a struct) or
+`each` (an array of structs); or a mapping with the `type` `rescued`, and optionally `ignore`."""
 
 MOST_LEVELS = 16
 """How deep structs may be nested."""
@@ -76,6 +86,8 @@ _OPTIONS = {
         lambda kind: pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind),
         "numbers",
     ),
+    "trim": (_SCALARS["string"].equals, "the type string"),
+    "null_values": (lambda _kind: True, "all types but xml"),
 }
 """For each option, which types take it."""
 _ARRAY = re.compile(r"array\s*<\s*(.*?)\s*>")
@@ -172,6 +184,22 @@ def _are_texts(given: object) -> TypeGuard[str | Sequence[str]]:
     return isinstance(given, str | list | tuple) and all(isinstance(text, str) for text in given)
 
 
+def null_texts(given: object) -> list[str]:
+    """The texts of the option `null_values`, without surrounding white space. Raises `SettingsError`."""
+    if not _are_texts(given) or not all(map(is_unicode, as_list(given))):
+        raise SettingsError(f"null_values is {given!r}; it must list texts, so put null and numbers in quotes")
+    return list(dict.fromkeys(text.strip(" \t\r\n") for text in as_list(given)))
+
+
+def _is_option(key: object, value: object) -> bool:
+    """Whether the declaration of a value may have this entry. `null_texts` checks its own option."""
+    if key == "trim":
+        return isinstance(value, bool)
+    if key == "format":
+        return isinstance(value, str) or (bool(value) and _are_texts(value))
+    return key == "null_values" or (key in ("type", *_OPTIONS) and isinstance(value, str))
+
+
 def each_field(fields: Sequence[Field]) -> Iterator[Field]:
     """Each field, followed by its members."""
     for each in fields:
@@ -218,10 +246,7 @@ def _field(names: tuple[str, ...], given: object, start: str) -> Field:
             return _struct(names, "path", path, members, start)
         case {"fields": Mapping() as members, **others} if not others:
             return _struct(names, "path", ".", members, start)
-        case {"path": str(path), **others} if all(
-            key in ("type", *_OPTIONS) and (isinstance(value, str) or (key == "format" and value and _are_texts(value)))
-            for key, value in others.items()
-        ):
+        case {"path": str(path), **others} if all(_is_option(key, value) for key, value in others.items()):
             options: dict[Any, Any] = dict(others)
             return _scalar(names, path, options.pop("type", "string"), options)
     forms = (
@@ -280,6 +305,11 @@ def _scalar(names: tuple[str, ...], path: str, written: str, options: dict[str, 
         raise _refusal(names, f"decimal_mark is {mark!r}; it must be '.' or ','")
     if (text := options.get("text")) not in (None, "all", "own"):
         raise _refusal(names, f"text is {text!r}; it must be all or own")
+    if "null_values" in options:
+        try:
+            options["null_values"] = null_texts(options["null_values"])
+        except SettingsError as error:
+            raise _refusal(names, str(error)) from None
     spec = {"path": path, "type": written, **options} if options else (path, written)
     return Field(names, path, _array(kind) if array else kind, spec, options, content="xml" if name == "xml" else text)
 

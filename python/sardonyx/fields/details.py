@@ -20,6 +20,7 @@ _OVERFLOW = "", "overflow"
 _MESSAGES = {
     "number": "{}; to keep the spelling, make such a field a string in a saved draft",
     "utc": "{}; to keep the spelling, make such a field a string in a saved draft",
+    "nanoseconds": "digits below a microsecond were cut from {}; to keep them, make such a field a string",
     "order": "no column shows the varying order in {}; if it has a meaning, add an array of the children (*)",
     "blank": "a blank attribute looks like a missing one at {}; to tell them apart, read it with a string field",
     "nil": "no column shows that an element is nil at {}; if that has a meaning, read its attribute xsi:nil",
@@ -28,7 +29,7 @@ _MESSAGES = {
     "overflow": "the input has over {} different orders, blanks and nils, and further ones get no warning",
 }
 """The message for each kind of loss, with a place for its cases."""
-_NOTATIONS = {"utc", "order", "nil", "null"}
+_NOTATIONS = {"utc", "nanoseconds", "order", "nil", "null"}
 """The kinds in which ordinary documents differ from a table only in notation. They are logged at the level INFO."""
 
 
@@ -46,6 +47,11 @@ class LostDetails:
     def topic(self) -> str:
         """A text that is equal for the details of equal fields."""
         return " ".join(field.full_path for field in self._columns)
+
+    @property
+    def truncated_times(self) -> dict[str, str]:
+        """For each field whose times have lost digits below a microsecond, the first such time."""
+        return {field: text for (field, name), text in sorted(self.examples.copy().items()) if name == "nanoseconds"}
 
     def add(self, key: str) -> None:
         """Note a detail by its key."""
@@ -74,6 +80,7 @@ class LostDetails:
             kind, _, path = name.partition("\t")
             cases[kind][path] = f"{_MOST_OMISSIONS:,}" if kind == "overflow" else path
         cases["order"] = dict(_varying_orders(cases["order"]))
+        cases["nanoseconds"] = {name: f"{name!r}, as in {text}" for name, text in self.truncated_times.items()}
         for kind, name, phrase in _spellings(list(each_field(self._columns)), examples):
             cases[kind][name] = phrase
         for kind, message in _MESSAGES.items():

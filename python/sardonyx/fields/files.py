@@ -11,7 +11,9 @@ from sardonyx.system.yaml_files import read_mapping
 
 __all__ = ["read_fields"]
 
-_OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str, "record_kinds": bool, "whole_files": bool}
+_SWITCHES = ("ignore_namespaces", "trim", "truncate_times", "record_kinds", "whole_files")
+_OPTIONS: dict[str, Any] = {"namespaces": dict, "language": str, "null_values": list | str}
+_OPTIONS |= dict.fromkeys(_SWITCHES, bool)
 
 
 def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str, Any], str | None]:
@@ -28,8 +30,8 @@ def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str,
         isinstance(each, _OPTIONS.get(key, ())) for key, each in options.items()
     ):
         raise SettingsError(
-            f"{name}: field_options is {options!r}; it may have namespaces (a mapping), ignore_namespaces, "
-            "record_kinds and whole_files (true or false), and language"
+            f"{name}: field_options is {options!r}; it may have namespaces (a mapping), language, "
+            f"null_values (a list), and these, which are true or false: {', '.join(_SWITCHES)}"
         )
     if not isinstance(record, str | None):
         raise SettingsError(f"{name}: record is {record!r}; it must be a pattern such as /posts/row")

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 
 import pyarrow as pa
 
@@ -34,13 +35,14 @@ __all__ = ["Drafter", "new_draft"]
 _RECORD_ID = re.compile("[@#][0-9]+$")
 _MOST_PATHS, _MOST_FACTS = 20_000, 400
 """How many paths, and facts about each, lead to a look at a document. Names that are data would have no end."""
-_DECIMAL_MARKS = {"comma", "grouped", "point"}
-"""The spellings that decide whether `20.000` is drafted as a number."""
+_NUMBER_SPELLINGS = {"comma", "grouped", "point", "tenth", "padded_tenth"}
+"""The spellings that decide whether `20.000` and `1.10` are drafted as numbers."""
 
 
 def new_draft(limits: Limits, naming: Naming) -> Draft:
     """An empty draft. For names by path, it does not depend on the order of the documents."""
-    return Draft(limits, stable_prefix, is_exact=True) if naming.style == "path" else Draft(limits)
+    new = partial(Draft, limits, null_values=naming.null_values, all_strings=naming.all_strings)
+    return new(stable_prefix, is_exact=True) if naming.style == "path" else new()
 
 
 class Drafter:
@@ -106,7 +108,7 @@ class Drafter:
             *features.select(["document", "kind", "field", "message", "value"]).to_pydict().values(), strict=True
         ):
             if kind == "detail":
-                if path in _DECIMAL_MARKS and (field, path) not in self._spellings:
+                if path in _NUMBER_SPELLINGS and (field, path) not in self._spellings:
                     self._spellings[field, path] = fact
                     rows.add(row)
             elif (field, path) in self._facts or len(self._facts) < _MOST_PATHS:

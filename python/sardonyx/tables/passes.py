@@ -13,7 +13,6 @@ from sardonyx.broker import Broker, QuietBroker
 from sardonyx.document_batches import processors
 from sardonyx.errors import SettingsError
 from sardonyx.fields.tally import DRAFT_AGAIN
-from sardonyx.inputs.rows import holds_many
 from sardonyx.settings import BrokerSettings
 from sardonyx.tables.converter import Converted, Converter, bounded_batches
 from sardonyx.tables.layouts import LinkedTables, NamedRows, OneTable
@@ -84,8 +83,7 @@ class Passes:
     def _rows(self, on_progress: OnProgress, *, warns: bool) -> Generator[NamedRows]:
         """One pass, with its messages at the end. Unless it `warns`, it is silent about the parts that it skips."""
         converter, broker, drafter = self.converter, self._broker(), self.drafter
-        has_own_ids = (holds_many(name, converter.reader) for name in self.source.names if isinstance(name, str))
-        checks_ids = self.linked and any(has_own_ids)
+        checks_ids = self.linked and self.source.has_own_ids(converter.reader)
         summary = Summary(converter, broker._repairer.tally, is_drafted=drafter is not None, checks_ids=checks_ids)
         with closing(self._converted(broker, on_progress, warns=warns)) as results:
             for converted in results:

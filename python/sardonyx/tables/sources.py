@@ -14,6 +14,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.file_batches import Batch, batches, read_ahead
 from sardonyx.inputs.files import Paths, Run, Warn, find_files, has_pipes, path_list, read_runs, without_repeats
+from sardonyx.inputs.rows import holds_many
 from sardonyx.inputs.streams import Stream, chunks
 from sardonyx.model import DeadLetter
 
@@ -65,6 +66,10 @@ class Source:
         self._sampled: deque[Run] = deque()
         self._after_sample: Iterator[Run] | None = None
         self._was_read = False
+
+    def has_own_ids(self, reader: FileReader) -> bool:
+        """Whether the input states the ids of its documents, which may then repeat."""
+        return any(holds_many(name, reader) for name in self.names if isinstance(name, str))
 
     def heads(self) -> list[str] | list[bytes]:
         """The argument for `find_dump`."""

@@ -37,6 +37,8 @@ class TablesReport:
     """The ten most frequent paths of these values, with their counts."""
     repairs: Mapping[str, int]
     """How many documents needed each kind of repair."""
+    truncated_times: tuple[str, ...]
+    """The fields whose times have lost digits below a microsecond."""
 
 
 class Summary:
@@ -88,7 +90,13 @@ class Summary:
     def report(self) -> TablesReport:
         """The counts so far."""
         rescued = self._fields.rescued_values, dict(self._fields.rescued_paths())
-        return TablesReport(self.documents, dict(self._rows), *rescued, dict(self._repairs.kinds))
+        return TablesReport(
+            self.documents,
+            dict(self._rows),
+            *rescued,
+            dict(self._repairs.kinds),
+            tuple(self._fields.details.truncated_times),
+        )
 
     def warnings(self, remedy: str) -> Iterator[str]:
         """The Python warnings to give after the last document. The `remedy` is for rescued values."""

@@ -79,6 +79,12 @@ FIRST = {"fields": lines(item="i", day=DAY), "field_options": {"namespaces": {""
             "field 'lines.day': format was ['d/M/yyyy'], and is now ['M/d/yyyy']",
         ),
         ({"explode": "lines"}, "explode was not set, and is now 'lines'"),
+        ({"field_options": FIRST["field_options"] | {"truncate_times": True}}, None),
+        ({"field_options": FIRST["field_options"] | {"trim": True}}, "trim was not set, and is now True"),
+        (
+            {"fields": lines(item={"path": "i", "null_values": "-"})},
+            "field 'lines.item': null_values was not set, and is now ['-']",
+        ),
         ({"linked": True}, "linked was not set, and is now True"),
         ({"record": "o"}, "source.record was not set, and is now 'o'"),
         ({"field_options": {}}, "the prefix '' no longer stands for 'urn:1'"),
@@ -86,6 +92,15 @@ FIRST = {"fields": lines(item="i", day=DAY), "field_options": {"namespaces": {""
 )
 def test_a_change_of_meaning_is_named(edit, change):
     assert changes(FIRST, FIRST | edit) == ([change] if change else [])
+
+
+def test_only_utc_can_be_added_as_the_zone_of_local_times():
+    def run(**zone):
+        return {"fields": {"at": {"path": "/a", "type": "timestamp", **zone}}}
+
+    assert changes(run(), run(time_zone="UTC")) == []
+    assert changes(run(), run(time_zone="+02:00")) == ["field 'at': time_zone was not set, and is now '+02:00'"]
+    assert changes(run(time_zone="+02:00"), run(time_zone="UTC"))
 
 
 def test_a_column_cannot_get_another_meaning_in_several_steps():

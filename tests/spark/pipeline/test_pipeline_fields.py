@@ -115,7 +115,7 @@ def test_only_the_first_fault_of_a_document_repeats_its_arrays(spark, tmp_path):
 
 def test_an_unedited_draft_is_accepted_under_free_column_names(tmp_path):
     drop(tmp_path, "o.xml", "<o Result='r' field_result='f'><line kind='a' n='1'/><line kind='b' n='2'/></o>")
-    draft = yaml.safe_load(CliRunner().invoke(main, ["fields", str(tmp_path / "o.xml")]).stdout)
+    draft = yaml.safe_load(CliRunner().invoke(main, ["fields", "--names", "short", str(tmp_path / "o.xml")]).stdout)
     given = PipelineSettings(source="in", subscriptions="s.txt", explode="line", record="/all/o", **draft)
     names = [name.lower() for name in given.explosion().schema.names]
     assert (names, given.source.record) == (
@@ -137,7 +137,7 @@ def test_with_a_draft_values_outside_the_records_are_dead_letters(spark, tmp_pat
     given = {name: str(path) for name, path in paths.items()} | yaml.safe_load(drafted.stdout)
     run_pipeline(PipelineSettings(record="/posts/*", **given), spark=spark)
     rows = read_results(spark, given["sink"]).collect()
-    assert sorted(int(row.n) for row in rows if row.error is None) == [1, 2, 3]
+    assert sorted(int(row.post___n) for row in rows if row.error is None) == [1, 2, 3]
     no_records, outer_value = sorted(row.error.message for row in rows if row.error)
     assert "no element '/posts/*'" in no_records
     assert "in no record: site='de'" in outer_value

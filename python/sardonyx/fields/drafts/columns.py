@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
-from typing import Literal
+from typing import Any, Literal
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec
-from sardonyx.fields.declarations import declared
+from sardonyx.fields.declarations import declared, null_texts
 from sardonyx.fields.drafts.dumps import (
     FoundDump,
     is_kind,
@@ -36,9 +36,9 @@ __all__ = ["Columns", "Naming"]
 
 @dataclass(frozen=True)
 class Naming:
-    """How to name and arrange the fields of an outline."""
+    """The options of a draft: how to name, arrange and type its fields. Raises `SettingsError` for a wrong option."""
 
-    style: Literal["short", "path"] = "short"
+    style: Literal["short", "path"] = "path"
     reserved: Collection[str] = ()
     linked: bool = False
     explode: str | None = None
@@ -46,6 +46,16 @@ class Naming:
     dump: FoundDump | None = None
     known: Mapping[tuple[Steps, Role], str] = field(default_factory=dict)
     """The short names that an earlier draft of the same input gave."""
+    null_values: Sequence[str] = ()
+    """The texts that mean null."""
+    all_strings: bool = False
+    """Whether each value is read as a string, even if a schema has a type for it."""
+
+    def __post_init__(self) -> None:
+        """Check the options that users give."""
+        if self.style not in ("short", "path"):
+            raise SettingsError(f"names is {self.style!r}; it must be short or path")
+        object.__setattr__(self, "null_values", tuple(null_texts(self.null_values)))
 
 
 class Columns:
@@ -81,9 +91,19 @@ class Columns:
 
     def fields(self) -> Fields:
         """The fields that `yaml` writes."""
-        kinds, whole = self._needs_record_kinds(), self._needs_whole_files()
-        fields = Fields(self.specs(), self.outline.namespaces or None, record_kinds=kinds, whole_files=whole)
+        fields = Fields(self.specs(), self.outline.namespaces or None, **self._options())
         return fields._for_records(self.outline.record)
+
+    def _options(self) -> dict[str, Any]:
+        """The `field_options` that differ from their defaults, apart from the namespaces."""
+        options = {
+            "trim": True,
+            "null_values": list(self._naming.null_values),
+            "truncate_times": any(each.value.name.startswith("timestamp") for each in flattened(self._columns)),
+            "record_kinds": self._needs_record_kinds(),
+            "whole_files": self._needs_whole_files(),
+        }
+        return {name: value for name, value in options.items() if value}
 
     def _needs_record_kinds(self) -> bool:
         """Whether linked tables have file keys."""
@@ -103,7 +123,7 @@ class Columns:
     def yaml(self, *, with_record: bool = True) -> str:
         """A file for `Fields.read`, with the notes and remarks as comments."""
         outline = self.outline if with_record else replace(self.outline, record=None)
-        return yaml_text(outline, self._columns, self._needs_record_kinds(), self._needs_whole_files())
+        return yaml_text(outline, self._columns, self._options())
 
     def names(self) -> dict[tuple[Steps, Role], str]:
         """The names, for `Naming.known`."""
@@ -179,7 +199,8 @@ class Columns:
         has_kinds = len(self.kinds) > 1 or (by_path and self._expects_kinds)
         arrays = {exploded, *(self.kinds if has_kinds and naming.linked else ())}
         columns = _Builder(arrays, has_parallel_positions=not by_path).columns(
-            self._roots, names_root=by_path and self._are_shared and self._has_alternatives
+            [*map(_as_strings, self._roots)] if naming.all_strings else self._roots,
+            names_root=by_path and self._are_shared and self._has_alternatives,
         )
         if by_path:
             row = self.kinds[0]
@@ -266,6 +287,19 @@ class _Builder:
             yield _position(path, steps)
         for child in node.children:
             yield from self._fields(child, child.step if path == "." else f"{path}/{child.step}", (*steps, child.step))
+
+
+def _as_strings(node: Node) -> Node:
+    """A copy of a tree in which each value is a string, or XML."""
+    value = node.value
+    if value is not None or not node.children:
+        value = value or ValueType()
+        value = (
+            ValueType("xml", remark=value.remark)
+            if value.name == "xml"
+            else ValueType(remark=value.remark.partition("; ")[0])
+        )
+    return replace(node, value=value, children=list(map(_as_strings, node.children)))
 
 
 def _is_text(value: ValueType | None) -> bool:

@@ -16,7 +16,7 @@ from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.fields.drafts.outline import ValueType
 from sardonyx.model import parse_time
 
-__all__ = ["TypeGuess", "lost_spelling", "shortened"]
+__all__ = ["TypeGuess", "is_amount", "lost_spelling", "shortened"]
 
 _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(?:\.([0-9]+))?([eE][+-]?[0-9]{1,2})?")
 _DIGITS = re.compile(r"[+-]?0*([0-9]*)(?:\.([0-9]*))?")
@@ -24,7 +24,7 @@ _POWER = re.compile(r"[0-9]+[eE][0-9]+")
 """A part number such as 12E3, unless other values show that these are measurements."""
 _DATE = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2})(?:Z|[+-][0-9]{2}:[0-9]{2})?")
 _ISO_TIME = re.compile(
-    r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:\.[0-9]{1,6}0*)?)?(Z|[+-][0-9:]+)?"
+    r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:\.[0-9]{1,9}0*)?)?(Z|[+-][0-9:]+)?"
 )
 _MAIL_TIME = re.compile(r"[A-Z][a-z]{2}, [0-9]{1,2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{5,8} (?:[+-][0-9]{4}|GMT|UTC?|Z)")
 _CODE = re.compile(
@@ -83,6 +83,7 @@ class TypeGuess:
         """
         name = snake_case(path.rpartition("/")[2])
         self._is_exact, self.is_numbering = is_exact, is_numbering(path)
+        self.is_amount = is_amount(path)
         self._spellings: dict[str, str] = {}
         self._name, self._commas = name, set() if commas is None else commas
         self._is_code, self._is_date = _CODE.search(name) is not None, "date" in name.split("_")
@@ -144,8 +145,12 @@ class TypeGuess:
     def keep_string(self) -> None:
         """If the values so far are strings, let no further value change that."""
         if self.example is not None and self.type().name == "string":
-            self._kinds.add("string")
-            self._fitting_formats.add(())
+            self.make_string()
+
+    def make_string(self) -> None:
+        """Guess a string, whatever the values are."""
+        self._kinds.add("string")
+        self._fitting_formats.add(())
 
     def _is_tentative(self, name: str) -> bool:
         """Whether further values might change the type `name`, although they fit it."""
@@ -192,6 +197,9 @@ class TypeGuess:
         name, remark = self.plain_type(), shortened(self.example or "")
         if name == "bigint" and self._has_width_of_code():
             return ValueType(remark=f"{remark}; digits of constant width, so probably a code")
+        is_fractional = name == "double" or name.startswith("decimal")
+        if is_fractional and not self.is_amount and _may_be_versions(self._spellings, name.endswith(",2)")):
+            return ValueType(remark=f"{remark}; {self._spellings['padded_tenth']} may be a version or a code")
         if name == "string" and (formats := self._date_formats()):
             is_partial = any("d" not in pattern for pattern in formats)
             return ValueType("date", formats, remark + "; a missing day becomes 1" * is_partial)
@@ -226,13 +234,22 @@ def lost_spelling(field: Field, spellings: Mapping[str, str], has_comma: bool) -
         return ""
     if has_comma and _may_be_grouped(spellings):
         return f"takes the point in {spellings['grouped']} for a decimal point, but other values have a decimal comma"
-    name = snake_case(re.sub("(?i)/@?value$", "", field.full_path).rpartition("/")[2])
-    is_amount = any(names.search(name) for names in (_FRACTIONAL, _QUANTITY, _MONEY, _MEASURE))
     shows_two_places = pa.types.is_decimal(field.item_type) and field.item_type.scale == len("10")
-    if is_amount or "padded_tenth" not in spellings or (shows_two_places and "tenth" not in spellings):
+    if is_amount(field.full_path) or not _may_be_versions(spellings, shows_two_places):
         return ""
     values = " and ".join(filter(None, (spellings.get("tenth"), spellings["padded_tenth"])))
     return f"takes {values} for numbers (are they versions or codes? If they are measurements, nothing is lost)"
+
+
+def is_amount(path: str) -> bool:
+    """Whether a path names an amount or a measurement, in which 3.10 is 3.1."""
+    name = snake_case(re.sub("(?i)/@?value$", "", path).rpartition("/")[2])
+    return any(names.search(name) for names in (_FRACTIONAL, _QUANTITY, _MONEY, _MEASURE))
+
+
+def _may_be_versions(spellings: Mapping[str, str], shows_two_places: bool) -> bool:
+    """Whether a column of numbers would not show if its value was written as 3.1 or as 3.10."""
+    return "padded_tenth" in spellings and ("tenth" in spellings or not shows_two_places)
 
 
 def _may_be_grouped(spellings: Mapping[str, str]) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import dropwhile, groupby, islice
@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 from sardonyx import _core
 from sardonyx.errors import DocumentError, MissingPayloadError
 from sardonyx.fields.declarations import MOST_LEVELS, is_numbering
-from sardonyx.fields.drafts.guessing import TypeGuess, shortened
+from sardonyx.fields.drafts.guessing import TypeGuess, is_amount, shortened
 from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.fields.drafts.outline import MOST_KINDS, MOST_NODES, NAMED_PATHS, Node, Outline, ValueType, first_few
 from sardonyx.fields.drafts.path_names import namespace_family
@@ -75,6 +75,7 @@ class _Seen:
     path: str
     """From the root element, which is `.`."""
     values: TypeGuess
+    null_values: Collection[str]
     tree: _Size = field(default_factory=_Size)
     children: dict[str, _Seen] = field(default_factory=dict)
     is_repeated: bool = False
@@ -98,10 +99,11 @@ class _Seen:
         return step if self.path == "." else f"{self.path}/{step}"
 
     def add_text(self, text: str) -> None:
-        if text.strip(" \t\r\n"):
+        if value := text.strip(" \t\r\n"):
             self.with_text += 1
             self.has_words = self.has_words or _has_words(text)
-            self.values.add(text)
+            if value not in self.null_values:
+                self.values.add(value)
 
     def add_texts_between_children(self, element: ElementTree.Element) -> None:
         texts = [child.tail for child in element]
@@ -161,16 +163,25 @@ class Draft:
     """
 
     def __init__(
-        self, limits: Limits, prefix_of: Callable[[str, str], str] = lambda _uri, own: own, *, is_exact: bool = False
+        self,
+        limits: Limits,
+        prefix_of: Callable[[str, str], str] = lambda _uri, own: own,
+        *,
+        is_exact: bool = False,
+        null_values: Collection[str] = (),
+        all_strings: bool = False,
     ) -> None:
         """`prefix_of` chooses the prefix of a namespace, given its URI and the prefix in the document.
 
         If the draft `is_exact`, no text is too rare for a field, so it does not matter how often a document is added.
+        The `null_values` have no effect on the types. With `all_strings`, no type is guessed.
         """
         self._repairer = Repairer(limits)
         self._limits, self._prefix_of = limits.for_core(), prefix_of
         self._commas: set[str] = set()
         self._is_exact = is_exact
+        self._null_values = frozenset(null_values)
+        self._all_strings = all_strings
         self._root = self._new_root("")
         self._root_steps: Counter[str] = Counter()
         self._kinds: dict[str, _Seen] = {}
@@ -233,9 +244,11 @@ class Draft:
         self._tags.clear()
         for tree in self._trees_of(step := self._step(root.tag)):
             self._add(tree, root, 1, is_json)
-            if is_numbering(step):  # the paths of a tree lack the name of the root
+            if is_numbering(step) or is_amount(step):  # the paths of a tree lack the name of the root
                 for seen in (tree, *tree.children.values()):
-                    seen.values.is_numbering |= seen is tree or is_numbering(f"{step}/{seen.step}")
+                    path = step if seen is tree else f"{step}/{seen.step}"
+                    seen.values.is_numbering |= is_numbering(path)
+                    seen.values.is_amount |= is_amount(path)
         self.documents += 1
 
     def keep_fields(self) -> None:
@@ -244,7 +257,13 @@ class Draft:
             tree.keep_fields()
 
     def _new_root(self, step: str) -> _Seen:
-        return _Seen(step, ".", TypeGuess("", self._commas, is_exact=self._is_exact), keeps_rare_text=self._is_exact)
+        return self._new_seen(step, ".", _Size())
+
+    def _new_seen(self, step: str, path: str, tree: _Size) -> _Seen:
+        values = TypeGuess(path, self._commas, is_exact=self._is_exact)
+        if self._all_strings:
+            values.make_string()
+        return _Seen(step, path, values, self._null_values, tree, keeps_rare_text=self._is_exact)
 
     def _trees_of(self, step: str) -> list[_Seen]:
         """Count a root element, and return the trees to which its document belongs."""
@@ -271,8 +290,7 @@ class Draft:
         if step not in parent.children:
             path, tree = parent.path_of(step), parent.tree
             if tree.nodes < MOST_NODES and (depth <= MOST_LEVELS or step.startswith("@")):
-                values = TypeGuess(path, self._commas, is_exact=self._is_exact)
-                parent.children[step] = _Seen(step, path, values, tree, keeps_rare_text=self._is_exact)
+                parent.children[step] = self._new_seen(step, path, tree)
                 tree.nodes += 1
             elif len(tree.cut_paths) <= NAMED_PATHS and path not in tree.cut_paths:
                 tree.cut_paths.append(path)

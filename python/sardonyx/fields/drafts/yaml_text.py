@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from sardonyx.fields.drafts.naming import DraftedField
 from sardonyx.fields.drafts.outline import Outline
@@ -15,19 +15,22 @@ RESCUED = "rescued"
 """The name of the rescued column of a draft."""
 
 _YAML_WORDS = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
+_OPTION_REMARKS = {
+    "trim": "strings lose the white space around them",
+    "null_values": "these texts mean null",
+    "truncate_times": "times lose their digits below a microsecond",
+    "record_kinds": "linked records get file_id and file_offset",
+    "whole_files": "a file that is not split has no offset in its id",
+}
 
 
-def yaml_text(outline: Outline, columns: list[DraftedField], record_kinds: bool, whole_files: bool) -> str:
-    """The named columns and the rescued column, with the record, namespaces and notes of their outline."""
+def yaml_text(outline: Outline, columns: list[DraftedField], options: Mapping[str, bool | list[str]]) -> str:
+    """The named columns, the rescued column and the `field_options`, with the record, namespaces and notes."""
     lines = [_comment(note) for note in (*outline.notes, *outline.remarks)]
     if outline.record is not None:
         lines.append(f"record: {_quoted(outline.record)}")
-    if outline.namespaces or record_kinds or whole_files:
-        lines.append("field_options:")
-    if record_kinds:
-        lines.append("  record_kinds: true  # linked records get file_id and file_offset")
-    if whole_files:
-        lines.append("  whole_files: true  # a file that is not split has no offset in its id")
+    lines.append("field_options:")
+    lines += [f"  {name}: {_quoted(value)}  # {_OPTION_REMARKS[name]}" for name, value in options.items()]
     if outline.namespaces:
         lines.append("  namespaces:")
     for prefix, uris in outline.namespaces.items():
@@ -57,6 +60,6 @@ def _key(name: str) -> str:
     return name if re.fullmatch(r"[^\W\d]\w*", name) and name.lower() not in _YAML_WORDS else _quoted(name)
 
 
-def _quoted(value: str | list[str]) -> str:
+def _quoted(value: bool | str | list[str]) -> str:
     """JSON, which is YAML too."""
-    return json.dumps(value, ensure_ascii=not "".join(value).isprintable())
+    return json.dumps(value, ensure_ascii=isinstance(value, bool) or not "".join(value).isprintable())

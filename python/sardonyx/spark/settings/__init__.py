@@ -226,6 +226,11 @@ class FieldOptions(Settings, frozen=True):
     )
     ignore_namespaces: bool = Field(default=False, description="Whether the paths compare only local names.")
     language: Literal["xpath", "xpath3"] = Field(default="xpath", description="The language of the paths.")
+    trim: bool = Field(default=False, description="Whether strings lose the white space around them. Drafts set it.")
+    null_values: str | list[str] = Field(default=[], description="The texts that mean null, such as `N/A`.")
+    truncate_times: bool = Field(
+        default=False, description="Whether times lose digits below a microsecond without a rescue. Drafts set it."
+    )
     record_kinds: bool = Field(default=False, description="Set by drafts of dumps, for file keys in linked tables.")
     whole_files: bool = Field(default=False, description="Set by drafts of dumps, for plain ids of unsplit files.")
 

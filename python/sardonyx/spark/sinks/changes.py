@@ -150,7 +150,8 @@ def _differences(stored: _Properties, new: _Properties) -> Iterator[str]:
     for name in stored | new:
         before, after = stored.get(name), new.get(name)
         is_extended = isinstance(before, list) and isinstance(after, list) and after[: len(before)] == before
-        if before != after and not is_extended:
+        states_default = (name, before, after) == ("time_zone", None, "UTC")  # earlier local times were taken for UTC
+        if before != after and not (is_extended or states_default):
             was, now = (repr(value) if value else "not set" for value in (before, after))
             yield f"{name} was {was}, and is now {now}"
 
@@ -162,8 +163,10 @@ def definitions(settings: PipelineSettings, fields: Fields | None) -> dict[str, 
         return tables
     options = settings.field_options
     rows: _Properties = {"explode": settings.explode, "linked": settings.linked}
-    rows |= {"source.record": settings.source.record, **options.model_dump(exclude={"namespaces"})}
-    rows |= {name: rows[name] or None for name in ("record_kinds", "whole_files")}  # the sinks of 0.5.0 lack these
+    rows |= {"source.record": settings.source.record, **options.model_dump(exclude={"namespaces", "truncate_times"})}
+    rows["null_values"] = as_list(options.null_values)
+    # The sinks of earlier releases lack these options.
+    rows |= {name: rows[name] or None for name in ("record_kinds", "whole_files", "trim", "null_values")}
     namespaces = {"": [""]} | {prefix: as_list(uris) for prefix, uris in settings._namespaces().items()}
     by_names = {field.names: field for field in each_field(fields._columns)}
     exploded = {step.names for step in settings.explosion().steps}
@@ -199,4 +202,6 @@ def _properties(field: Field, by_names: Mapping[tuple[str, ...], Field]) -> _Pro
         "format": as_list(field.options["format"]) if "format" in field.options else None,
         "time_zone": field.options.get("time_zone"),
         "decimal_mark": field.options.get("decimal_mark"),
+        "trim": field.options.get("trim"),
+        "null_values": field.options.get("null_values"),
     }
