@@ -194,6 +194,12 @@ def test_mistakes(options: list[str], message: str) -> None:
     assert sorted(path.name for path in Path().iterdir()) == ["in", "q.txt"]
 
 
+def test_the_column_of_the_documents_can_be_named() -> None:
+    parquet.write_table(pa.table({"document_id": ["a"], "body": ["<x/>"]}), "rows.parquet")
+    line = json.loads(match("-q", "/x", "--payload", "body", "--json", "rows.parquet").stdout)
+    assert line == {"document_id": "a", "subscription_id": "/x"}
+
+
 def test_the_command_says_how_its_table_differs_from_the_notifications() -> None:
     Path("x.xml").write_text("<x>1</x>")
     assert match("-q", "/x", "-o", "all.csv", "x.xml").stderr == ""

@@ -17,6 +17,7 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import (
     EXTRACT,
+    PAYLOAD,
     PROFILE,
     RECORD,
     RECORD_IDS,
@@ -61,7 +62,7 @@ _SHOWN_UNREADABLE = 20
 
 _SECTIONS = {
     "Subscriptions": ("--subscriptions", "--query", "--language", "--namespace", "--ignore-namespaces"),
-    "Documents": ("--profile", "--record", "--record-ids", "--extract", "--stream", "--dtd"),
+    "Documents": ("--profile", "--record", "--record-ids", "--payload", "--extract", "--stream", "--dtd"),
     "Joins and time": ("--timestamp", "--until", "--arrival"),
     "Output": (
         "--json",
@@ -104,6 +105,7 @@ With --json each line has at least the keys of one of these
 @common.query_options
 @RECORD
 @RECORD_IDS
+@PAYLOAD
 @EXTRACT
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of documents that name none.")
@@ -137,6 +139,7 @@ def match(
     language: Language | None,
     record: str | None,
     record_ids: str | None,
+    payload: str,
     extract: str | None,
     profile_name: str | None,
     stream: str | None,
@@ -216,7 +219,7 @@ def match(
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
         fields = fields_of(field_specs, fields_path, prefixes, ignore_namespaces, field_language)
         record = fields._record if record is None and fields is not None else record
-        reader = FileReader.of(record, settings.dtd, settings.limits, extract)
+        reader = replace(FileReader.of(record, settings.dtd, settings.limits, extract), payload=payload)
         reader = replace(
             reader, by_offset=record_ids == "offset", is_whole=fields._whole_files(record) if fields else None
         )

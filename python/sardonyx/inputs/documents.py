@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from types import SimpleNamespace
 from typing import IO, cast
 
@@ -19,6 +20,7 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, SettingsError, from_core
 from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, recoded
+from sardonyx.inputs.concatenated import is_concatenated
 from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
@@ -34,7 +36,7 @@ from sardonyx.inputs.json_records import (
 from sardonyx.inputs.pipes import OpenRecord
 from sardonyx.inputs.repair.advice import POSSIBLE_REPAIR, is_repairable
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
-from sardonyx.inputs.streams import Stream, unreadable
+from sardonyx.inputs.streams import Stream, chunks, unreadable
 from sardonyx.inputs.trimmed import untrimmed, with_origins
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
@@ -91,7 +93,9 @@ class FileReader:
     by_offset: bool = False
     """Whether ids end in `@` and the record's byte offset, which a reader knows without counting earlier records."""
     needs_records: bool = False
-    """Whether a file that has content but no `record` is a dead letter, and not only a warning."""
+    """Whether a file that has content but no `record` is a dead letter, and not only a warning. Conversions set it.
+
+    Then a file that would be read whole is split if it holds several documents."""
     needs_all_values: bool = False
     """Whether values outside the records are a dead letter, if `record` selects all children of the root."""
     is_whole: Callable[[Stream], bool] | None = None
@@ -185,7 +189,7 @@ class FileReader:
                 if member.twin is not None:
                     warn(f"{name + member.suffix!r} {_TWICE.format(member.twin.removeprefix('!/'))}")
                 if self.record is None or (self.is_whole is not None and self.is_whole(member.content)):
-                    yield Item(member.suffix, None, self._whole(member, content_type))
+                    yield from self._unsplit(member, name + member.suffix, content_type, warn, run_bytes)
                 else:
                     codec = dump_codecs.get(member.suffix)
                     dump = replace(member, content=Stream(recoded(member.content, codec))) if codec else member
@@ -205,16 +209,24 @@ class FileReader:
             for run in replace(self, extract=None).runs(content, name + suffix, warn):
                 yield run._replace(member=suffix + run.member)
 
-    def _whole(self, member: Member, content_type: str | None) -> bytes | DocumentError:
+    def _unsplit(
+        self, member: Member, name: str, content_type: str | None, warn: Callable[[str], None], run_bytes: int
+    ) -> Iterator[Item | Records]:
+        """A file as one document, or its concatenated documents."""
         limit = self.limits.document_bytes
         try:
-            payload = member.content.read_fully(limit + 1)
+            start = member.content.read_fully(limit + 1)
         except DocumentError as error:
-            return error.with_traceback(None)  # its frames hold what was read
-        if len(payload) > limit:
+            yield Item(member.suffix, None, error.with_traceback(None))  # its frames hold what was read
+            return
+        if self.needs_records and is_concatenated(start, self.limits):
+            content = Stream(chain(chunks(io.BytesIO(start).read), member.content.with_pauses()))
+            yield from replace(self, record="*")._records(replace(member, content=content), "*", name, warn, run_bytes)
+        elif len(start) > limit:
             remedy = "raise limits.document_bytes, or split it with source.record (--record)"
-            return LimitError(f"the file has more than {limit} bytes: {remedy}")
-        return self.declared(apply_charset(payload, content_type, trust_document=True))
+            yield Item(member.suffix, None, LimitError(f"the file has more than {limit} bytes: {remedy}"))
+        else:
+            yield Item(member.suffix, None, self.declared(apply_charset(start, content_type, trust_document=True)))
 
     def _records(
         self, member: Member, record: str, name: str, warn: Callable[[str], None], run_bytes: int

@@ -19,8 +19,10 @@ from typing import IO, cast
 from sardonyx.errors import MissingPayloadError
 from sardonyx.inputs import rows
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.dtd import without_files
 from sardonyx.inputs.items import PAUSED, Dump
 from sardonyx.inputs.pipes import PipeLines
+from sardonyx.inputs.repair.advice import SEVERAL_DOCUMENTS
 from sardonyx.inputs.small_files import SmallFiles
 from sardonyx.model import DeadLetter, Document
 from sardonyx.system import folders
@@ -177,7 +179,7 @@ def read_runs(
 
     Once `stop` is set, reading ends soon, also where it finds no document.
     """
-    small_files = SmallFiles(stream, min(_SMALL_FILE_BYTES, reader.limits.document_bytes))
+    small_files = SmallFiles(stream, min(_SMALL_FILE_BYTES, reader.limits.document_bytes), splits=reader.needs_records)
     are_unchanged, has_warned = reader.keeps_payloads, False
     columns = rows.DEFAULT_COLUMNS if reader.payload == "payload" else rows.DocumentColumns(reader.payload)
     for name in names:
@@ -242,11 +244,14 @@ def with_hints(letter: DeadLetter, reader: FileReader) -> DeadLetter:
     message = letter.message
     if letter.kind == "unread_entity" and reader.entities is None:
         message += "; if a DTD declares its text, name a local copy with --dtd"
-    if reader.record is None and message.startswith("a second document element"):
-        message += "; to read concatenated documents, use --record '*'"
-    if message.startswith("not a document: there is no payload") and reader.needs_records:
-        message += "; if another column holds the documents, name it with --payload"
-    is_record = reader.record is not None and re.search(r"[#@]\d+$", letter.document_id or "")
+    elif letter.kind == "unread_entity" and reader.entities is not None:
+        missing = reader.entities.missing
+        message += f"; the DTD {without_files(missing)}" if missing else ""
+    # A conversion splits such files itself, so this is the row of a table.
+    if reader.record is None and not reader.needs_records and SEVERAL_DOCUMENTS in message:
+        message += ", which --record '*' reads from a file"
+    is_split = reader.record is not None or reader.needs_records
+    is_record = is_split and re.search(r"[#@]\d+$", letter.document_id or "")
     if is_record and letter.line is not None and letter.subscription_id is None:
         message += " (the position is relative to the record, not the file)"
     return replace(letter, message=message)
