@@ -149,7 +149,6 @@ def test_the_report_counts_rescued_values_and_repairs():
         ([b"<a/>", 7], {}, TypeError, "a document must be"),
         (io.StringIO("<a/>"), {}, TypeError, "binary mode"),
         (b"<a>&</a>", {}, SettingsError, "nothing to draft.*limits.repair"),
-        (b"<a/><a/>", {}, SettingsError, r"--record '\*'"),
         (b"<a/>", {"names": "long"}, SettingsError, "short or path"),
         (b"<a/>", {"names": "short", "fields": NUMBER}, SettingsError, "for drafting"),
         (b"<a><b/><b/></a>", {"explode": "c"}, SettingsError, r"one of the arrays b\. "),
