@@ -102,8 +102,9 @@ def streams(connection: sa.Connection, limit: int) -> list[str]:
 
 
 def add(database: Database, scope: Scope, samples: Sequence[Sample], now: datetime) -> list[tuple[int, bool]]:
-    """Store samples in one transaction. Returns the number of each, and whether the owner had uploaded it before.
+    """Store samples in one transaction. Returns the number of each, and whether it was there already.
 
+    A sample was there if the owner has uploaded it before, or sees a published copy, which lists show in its place.
     Raises `InvalidFieldError` if a tenant may no longer publish to their streams.
     """
     results = []
@@ -119,7 +120,9 @@ def add(database: Database, scope: Scope, samples: Sequence[Sample], now: dateti
             else:
                 same = {"owner": scope.prefix, "stream": sample.stream, "digest": sample.digest}
                 results.append((connection.execute(sa.select(_sample.number).filter_by(**same)).scalar_one(), True))
-    return results
+        new = [number for number, is_known in results if not is_known]
+        listed = set(connection.scalars(sa.select(_sample.number).where(_sample.number.in_(new), is_listed(scope))))
+    return [(number, is_known or number not in listed) for number, is_known in results]
 
 
 def _require_publishing(connection: sa.Connection, tenant_id: str, wanted_streams: set[str]) -> None:

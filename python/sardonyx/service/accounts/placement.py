@@ -14,11 +14,21 @@ from sardonyx.store import feeds
 from sardonyx.store.documents import is_storable
 from sardonyx.store.reading.queries import Queries
 
-__all__ = ["Place", "document_profiles", "is_new", "make_streams", "open_streams", "place_of", "stream_of_upload"]
+__all__ = [
+    "UPLOADS",
+    "Place",
+    "StreamChoiceError",
+    "document_profiles",
+    "is_new",
+    "make_streams",
+    "open_streams",
+    "place_of",
+    "streams_of_upload",
+]
 
 _FEEDS = "feeds"
 """The stream for entries, as with `sardonyx serve --feed`. It has no profile, since RSS and Atom mix there."""
-_UPLOADS = "uploads"
+UPLOADS = "uploads"
 """The stream for uploaded documents of no known format."""
 _STREAM_CHARACTERS = 200
 
@@ -29,6 +39,16 @@ class Place(NamedTuple):
     stream: str
     profile: str | None
     """The format of the documents that the stream takes from feeds; None if it takes their entries."""
+
+
+class StreamChoiceError(SettingsError):
+    """Several streams take some of the uploaded files."""
+
+    def __init__(self, options: Mapping[str, Sequence[str]]) -> None:
+        """`options` has the streams by format. The empty name stands for unknown formats."""
+        choices = (f"for {name or 'unknown'} files, one of {', '.join(streams)}" for name, streams in options.items())
+        super().__init__(f"several streams take such documents; choose {'; '.join(choices)}")
+        self.options = options
 
 
 def open_streams(account: Account) -> list[str]:
@@ -74,21 +94,60 @@ def _check_stream(account: Account, stream: str) -> None:
     account.require_publishing(stream)
 
 
-def stream_of_upload(account: Account, stream: str, profile: Profile | None) -> str:
-    """The given stream, or if that is empty the one for documents of a format.
+def streams_of_upload(
+    account: Account, stream: str, files: Sequence[tuple[Profile | None, bytes]], chosen: Mapping[str, str]
+) -> list[str]:
+    """The stream for each uploaded file, given with its format. It blocks.
 
-    Raises `SettingsError` if several streams fit, and `InvalidFieldError` for a stream that is not open.
+    A file goes to `stream`, unless that is empty or takes another format. It then goes to the account's stream of its
+    own format. `chosen` has the answers to an earlier `StreamChoiceError`.
+    Raises that error, `SettingsError` if no stream fits, and `InvalidFieldError` for a stream that is not open.
     """
-    if not stream:
-        offered, wanted = open_streams(account), None if profile is None else profile.name
-        fitting = [name for name in offered if (own := account.stages.intake.profile(name)) and own.name == wanted]
-        if account.tenant_id is not None:
-            fitting = fitting or offered
-        if len(fitting) > 1:
-            raise SettingsError(f"several streams take such documents; choose one of {', '.join(fitting)}")
-        stream = fitting[0] if fitting else wanted or _UPLOADS
-    _check_stream(account, stream)
-    return stream
+    if stream:
+        _check_stream(account, stream)
+    own = account.stages.intake.profile(stream) if stream else None
+    formats = {profile.name for profile, _ in files if profile is not None}
+    is_contested = bool(stream) and stream != _FEEDS and len(formats) > 1 and is_new(account, stream)
+    placed: dict[str, str] = {}
+    questions: dict[str, list[str]] = {}
+
+    def place(profile: Profile | None, payload: bytes) -> str:
+        if stream and (profile is None or (not is_contested and _takes(own, profile, payload))):
+            return stream
+        name = "" if profile is None else profile.name
+        if name not in placed:
+            options = list(dict.fromkeys([*([stream] if is_contested else []), *_streams_for(account, name)]))
+            placed[name] = chosen[name] if chosen.get(name) in options else options[0]
+            _check_stream(account, placed[name])
+            if len(options) > 1:
+                questions[name] = options
+        return placed[name]
+
+    streams = [place(*file) for file in files]
+    if any(chosen.get(name) not in options for name, options in questions.items()):
+        raise StreamChoiceError(questions)
+    return streams
+
+
+def _takes(own: Profile | None, profile: Profile, payload: bytes) -> bool:
+    """Whether a stream with the profile `own` takes a file of a format. RSS and Atom mix in one stream."""
+    if own is None or own.name == profile.name or (own.feed is not None and profile.feed is not None):
+        return True
+    return own.mismatch(payload) is None or bool(own.unwrap(payload))
+
+
+def _streams_for(account: Account, profile: str) -> list[str]:
+    """The streams to which an account may upload files of a format; an empty `profile` stands for unknown formats."""
+    offered = open_streams(account)
+    profiles = {name: own.name for name in offered if (own := account.stages.intake.profile(name))}
+    fitting = [name for name in profiles if profiles[name] == profile]
+    if account.tenant_id is None:
+        return fitting or [profile or UPLOADS]
+    fitting = fitting or [name for name in offered if name not in profiles] or ([] if profile else offered)
+    if not fitting:
+        kind = f"files of the format {profile}" if profile else "such files"
+        raise SettingsError(f"none of your streams takes {kind}; leave them out, or ask the operator for a stream")
+    return fitting
 
 
 def make_streams(account: Account, formats: Mapping[str, Sequence[Profile | None]]) -> None:

@@ -23,7 +23,7 @@ __all__ = ["LinkFields", "make_feed_url", "router", "sign_in_link"]
 class LinkFields(Model):
     """A sign-in link to be created."""
 
-    scopes: list[Literal["subscribe", "read", "admin"]] = Field(
+    scopes: list[Literal["subscribe", "publish", "read", "admin"]] = Field(
         default=["subscribe"], min_length=1, description="What the session may do; by default `subscribe`."
     )
 

@@ -25,7 +25,7 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.given_times import forms_of, localized
 from sardonyx.inputs.items import Item, Records, each_item, joined_bytes, numbers
 from sardonyx.inputs.messages import Message
-from sardonyx.model import Document, to_microseconds
+from sardonyx.model import DeadLetter, Document, to_microseconds
 from sardonyx.publishing.identity import content_id, has_stated_id, was_wrapped
 from sardonyx.publishing.intake.columns import with_originals
 from sardonyx.publishing.intake.events import event_name
@@ -256,7 +256,8 @@ class Upload:
             if isinstance(run, Records):
                 self._keep(joined_bytes(run.payloads).size)
             elif isinstance(run.payload, DocumentError):
-                raise self._unreadable(run.payload, _member(run.suffix) or "the body")
+                self._refuse(run.payload, _member(run.suffix))
+                continue
             elif self._document_id is not None and count > 1:
                 raise Problem(422, "invalid_request", "the archive has several documents; POST it, without an id")
             else:
@@ -265,6 +266,10 @@ class Upload:
         if not count:
             detail = "the archive is empty" if self._record is None else f"the body has no record {self._record!r}"
             raise Problem(422, "invalid_request", detail)
+
+    def _refuse(self, error: DocumentError, member: str) -> None:
+        """Handle a body, or a member of an archive, that cannot be unpacked."""
+        raise self._unreadable(error, member or "the body")
 
     def _lines(self, body: bytes) -> Iterator[tuple[Document, str | None]]:
         settings = self._service.settings
@@ -395,6 +400,8 @@ class FormUpload(Upload):
     def __init__(self, service: Service, request: Request) -> None:
         super().__init__(service, request, "", None, None)
         self._files = self._documents = 0
+        self._name = ""
+        self._faults: list[DeadLetter] = []
         self.warnings: list[str] = []
         """The warnings about skipped or repaired input."""
 
@@ -403,8 +410,21 @@ class FormUpload(Upload):
         """The console names the documents after their files."""
         return False
 
-    def unpack(self, name: str, body: bytes) -> list[tuple[str, bytes]]:
-        """The name and payload of a file, or of each member of an archive. It blocks, and raises `Problem`."""
+    def unpack(self, name: str, body: bytes) -> tuple[list[tuple[str, bytes]], list[DeadLetter]]:
+        """The name and payload of a file, or of each member of an archive, and why others cannot be unpacked.
+
+        It blocks, and raises `Problem` at a limit.
+        """
+        self._name = name
+        self._faults = []
+        try:
+            return self._members(name, body), self._faults
+        except Problem as problem:
+            if problem.status_code != 422:
+                raise
+            return [], [DeadLetter("source", problem.detail)]
+
+    def _members(self, name: str, body: bytes) -> list[tuple[str, bytes]]:
         found, repairer = [], self._service.intake.repairer
         for item in each_item(self._unpacked(body)):
             self._files += 1
@@ -428,7 +448,13 @@ class FormUpload(Upload):
         return found
 
     def _message(self, body: bytes) -> Message:
-        return Message(body, "upload")
+        return Message(body, self._name or "upload")
+
+    def _refuse(self, error: DocumentError, member: str) -> None:
+        if isinstance(error, LimitError):
+            raise self._unreadable(error, member or self._name)
+        message = f"{member}: {error.message}" if member else error.message
+        self._faults.append(DeadLetter(error.kind, message))
 
     def _warn(self, warning: str) -> None:
         self.warnings.append(warning)

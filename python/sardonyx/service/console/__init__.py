@@ -49,9 +49,10 @@ def routes(service: Service) -> list[BaseRoute]:
     """All pages, and the files that they need."""
     pages = Pages(service)
     parts = [
-        part.router(service, pages) for part in (documents, upload, subscriptions, sessions, tenants, consent, digests)
+        part.router(service, pages)
+        for part in (documents, upload, subscriptions, sessions, tenants, consent, digests, dead_letters)
     ]
-    parts += [part.router(pages) for part in (alerts, listing, trial, channels, endpoints, sources, dead_letters)]
+    parts += [part.router(pages) for part in (alerts, listing, trial, channels, endpoints, sources)]
     parts += [part.router(pages) for part in (keys, health)]
     parts += [alert_list.router(service, pages)]
     return [route for part in (*parts, static_files(), not_found(pages)) for route in part.routes]

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import count
 from typing import Annotated, Literal, NamedTuple
-from zoneinfo import ZoneInfo
 
 from fastapi import Query
 
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.console.times import user_zone
 
 __all__ = ["RANGES", "RangeName", "TimeAxis", "axis_of", "top_of_scale"]
 
@@ -43,14 +43,15 @@ class TimeAxis:
 
     name: str
     range: Range
-    zone: ZoneInfo
+    zone: tzinfo
     starts: list[datetime]
     """In UTC."""
 
     @classmethod
-    def until(cls, now: datetime, name: str, zone: ZoneInfo) -> TimeAxis:
+    def until(cls, now: datetime, name: str, zone: tzinfo) -> TimeAxis:
         """Days start at local midnight, also where the clocks change.
 
+        >>> from zoneinfo import ZoneInfo
         >>> axis = TimeAxis.until(datetime(2026, 3, 30, 12, tzinfo=UTC), "week", ZoneInfo("Europe/Zurich"))
         >>> [f"{start:%d %H:%M}" for start in axis.starts[-2:]], axis.label(6)
         (['28 23:00', '29 22:00'], 'Mon 30 Mar')
@@ -74,8 +75,8 @@ class TimeAxis:
 
 
 def axis_of(account: Account, name: str) -> TimeAxis:
-    """A range up to now, in the time zone of the service."""
-    return TimeAxis.until(account.clock.now(), name, ZoneInfo(account.settings.time_zone))
+    """A range up to now, in the user's time zone."""
+    return TimeAxis.until(account.clock.now(), name, user_zone())
 
 
 def top_of_scale(highest: int) -> int:

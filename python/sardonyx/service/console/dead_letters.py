@@ -9,20 +9,25 @@ from typing import Annotated
 from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
-from sardonyx.errors import InvalidFieldError
-from sardonyx.inputs.encoding import as_bytes, as_text
+from sardonyx.errors import InvalidFieldError, SettingsError
+from sardonyx.inputs.bodies import is_packed
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.identity import content_id
+from sardonyx.service.access.bodies import BodyLimit
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.placement import UPLOADS
 from sardonyx.service.accounts.retries import refused_message
+from sardonyx.service.console.corrections import corrected_payload, editable_text
+from sardonyx.service.console.listing.uploading import Uploading, upload_of
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, attachment, lines
 from sardonyx.service.console.states import endpoints_named
+from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter
-from sardonyx.store.sources import origin_of
 
 __all__ = ["router"]
 
@@ -46,17 +51,58 @@ class _Outcome:
     """Why the last one failed."""
 
 
-async def _retry_all(account: Account, letters: list[StoredLetter]) -> _Outcome:
+async def _again(
+    service: Service, request: Request, number: int, text: str = "", stream: str | None = None
+) -> Published | None:
+    """Retry a dead letter, or publish a corrected `text` in its place. None if it has nothing to retry.
+
+    An uploaded file is uploaded again, so that a sample stays a sample, and each format reaches its stream.
+    Raises `InvalidFieldError` and `SettingsError`.
+    """
+    account: Account = request.state.account
+    upload = await asyncio.to_thread(upload_of, account, number)
+    if upload is None and not text:
+        return await account.replay(number)
+    if (known := await asyncio.to_thread(refused_message, account, number, account.settings.broker.limits)) is None:
+        return None
+    message, _ = known
+    payload = as_bytes(message.payload)
+    if text:
+        payload = await asyncio.to_thread(corrected_payload, payload, text)
+    name = message.name or content_id(payload)
+    if upload is None:
+        answer = await account.publish(Document(name, payload, message.stream, message.timestamp))
+        # Only one of both letters stays.
+        gone = number if answer.refused is None else answer.dead_letter
+        if gone is not None and (answer.refused is None or gone != number):
+            await asyncio.to_thread(account.discard, gone)
+        return answer
+    request.state.body_limit = BodyLimit(account.settings.broker.limits.document_bytes, "", 1)  # as for an upload
+    uploading = Uploading(service, request, *upload)
+    await uploading.store([(name, payload)], _upload_stream(message.stream) if stream is None else stream.strip(), {})
+    if uploading.report.refused:
+        return Published(name, message.stream, 0, refused=uploading.report.refused[0][1], dead_letter=number)
+    await asyncio.to_thread(account.discard, number)
+    target, stored = next(iter(uploading.report.streams.items()))
+    return Published(name, target, 0, stored.example)
+
+
+def _upload_stream(stream: str | None) -> str:
+    """The stream that the uploader of a broken file has named."""
+    return "" if stream in (None, UPLOADS) else str(stream)
+
+
+async def _retry_all(service: Service, request: Request, letters: list[StoredLetter]) -> _Outcome:
     """Oldest first, so that notifications keep the order of their documents."""
     outcome, waiting = _Outcome(), [each for each in letters if each.has_payload or each.is_undecided]
     while waiting:
         letter = waiting.pop()
         try:
-            answer = await account.replay(letter.number)
+            answer = await _again(service, request, letter.number)
         except ThrottledError as error:
             outcome.failed, outcome.reason = outcome.failed + 1 + len(waiting), str(error)
             break
-        except InvalidFieldError as error:
+        except (InvalidFieldError, SettingsError) as error:
             outcome.failed, outcome.reason = outcome.failed + 1, str(error)
             continue
         if answer is None or answer.refused is not None:
@@ -69,7 +115,7 @@ async def _retry_all(account: Account, letters: list[StoredLetter]) -> _Outcome:
     return outcome
 
 
-def router(pages: Pages) -> APIRouter:
+def router(service: Service, pages: Pages) -> APIRouter:
     """The routes of dead letters."""
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
 
@@ -100,21 +146,23 @@ def router(pages: Pages) -> APIRouter:
             for letter in letters:
                 await asyncio.to_thread(account.discard, letter.number)
             return RedirectResponse("/dead-letters", 303)
-        outcome = await _retry_all(account, letters)
+        outcome = await _retry_all(service, request, letters)
         return await asyncio.to_thread(listing, account, request, "", None, outcome)
 
     def one(
         account: Account,
         request: Request,
         number: int,
-        refused: DeadLetter | InvalidFieldError | None = None,
+        refused: DeadLetter | InvalidFieldError | SettingsError | None = None,
         corrected: str = "",
     ) -> Response:
         letter = account.dead_letter(number)
         if letter is None:
             raise HTTPException(404, f"there is no dead letter {number}; it may have been retried or discarded")
         known = refused_message(account, number, account.settings.broker.limits)
-        text = "" if known is None else as_text(as_bytes(known[0].payload))
+        is_file = known is not None and is_packed(known[0].payload or b"")
+        upload = upload_of(account, number)
+        text = "" if known is None or is_file else editable_text(as_bytes(known[0].payload))
         shown, left_out = lines(text, _fault(text, letter.line, letter.column))
         return pages(
             request,
@@ -127,6 +175,9 @@ def router(pages: Pages) -> APIRouter:
             left_out=left_out,
             text=corrected or (text if len(text) <= _EDITABLE else ""),
             refused=refused,
+            is_packed=is_file,
+            is_sample=upload is not None and upload[1] == "samples",
+            upload_stream=None if upload is None else _upload_stream(letter.stream),
         )
 
     @routes.get("/dead-letters/{number}", dependencies=turn_by_number(Account.dead_letter_size))
@@ -141,27 +192,16 @@ def router(pages: Pages) -> APIRouter:
         headers = {**HEADERS, "Content-Disposition": attachment(f"dead-letter-{number}", known[2])}
         return download(known[2], "application/octet-stream", headers, account.settings.data)
 
-    async def correct(account: Account, number: int, text: str) -> Published | None:
-        """Publish another text instead of the document of a dead letter; only one of both letters stays."""
-        known = await asyncio.to_thread(account.dead_letter_payload, number)
-        if known is None:
-            return None
-        origin = await asyncio.to_thread(origin_of, account.store, number)
-        answer = await account.publish(Document(known[0] or content_id(text), text, known[1], origin.timestamp))
-        gone = number if answer.refused is None else answer.dead_letter
-        if gone is not None and (answer.refused is None or gone != number):
-            await asyncio.to_thread(account.discard, gone)
-        return answer
-
     @routes.post("/dead-letters/{number}", dependencies=turn_by_number(Account.dead_letter_size))
     async def again(account: Caller, request: Request, number: int, do: Text, text: Text = "") -> Response:
         if do == "discard":
             await asyncio.to_thread(account.discard, number)
             return RedirectResponse("/dead-letters", 303)
         text = text.replace("\r\n", "\n") if do == "correct" else ""
+        stream = (await request.form()).get("stream")  # FastAPI would take an empty field for a missing field
         try:
-            answer = await (correct(account, number, text) if text else account.replay(number))
-        except InvalidFieldError as error:
+            answer = await _again(service, request, number, text, stream if isinstance(stream, str) else None)
+        except (InvalidFieldError, SettingsError) as error:
             return await asyncio.to_thread(one, account, request, number, error, text)
         if answer is None:
             raise HTTPException(404, f"the dead letter {number} holds no document")

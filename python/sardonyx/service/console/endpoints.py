@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from itertools import groupby
 from typing import Annotated, Any
 
@@ -13,12 +12,13 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import QuotaError, SettingsError
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.accounts import endpoints
+from sardonyx.service.accounts import endpoints, notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.consent import TooManyConfirmationsError
 from sardonyx.service.console.charts import RangeName, axis_of
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.states import addresses
+from sardonyx.service.console.times import read_time
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.schedules import full_hours, time_zones
 from sardonyx.store.service.activity import batch_sizes
@@ -28,6 +28,7 @@ from sardonyx.store.service.delivery.endpoints import BacklogError
 __all__ = ["router"]
 
 _ROWS = 50
+_NAMED_ALERTS = 5
 
 Text = Annotated[str, Form()]
 
@@ -96,6 +97,17 @@ def _channels(account: Account) -> list[str]:
 def _zones(account: Account) -> tuple[str, tuple[str, ...]]:
     """The default time zone, and all."""
     return account.stages.settings.time_zone, time_zones()
+
+
+def _why_in_use(account: Account, endpoint_id: str) -> str | None:
+    """Why an endpoint cannot be removed, with the names of its alerts; None if no alert uses it. It blocks."""
+    users = account.users_of(endpoint_id, _NAMED_ALERTS + 1)
+    if users == [notices.SUBSCRIPTION]:
+        return "notices of problems are sent to it. Give another address on the page Health first"
+    names = account.display_names(users)
+    listed = ", ".join(f"“{names.get(user, user)}”" for user in users[:_NAMED_ALERTS])
+    listed += " and others" if users[_NAMED_ALERTS:] else ""
+    return f"it is the recipient of {listed}. Change or remove each such alert first" if users else None
 
 
 def router(pages: Pages) -> APIRouter:
@@ -210,8 +222,8 @@ def router(pages: Pages) -> APIRouter:
         moment = None
         if start == "since":
             try:
-                moment = datetime.fromisoformat(since).replace(tzinfo=UTC)
-            except ValueError:
+                moment = read_time(since)
+            except ValueError, OverflowError:
                 raise HTTPException(422, f"{since!r} is not a valid time; write it as 2026-05-04T14:30") from None
         await endpoints.resume(account, endpoint_id, since=moment, newest=start == "newest")
         return RedirectResponse(place("endpoints", endpoint_id), 303)
@@ -220,6 +232,8 @@ def router(pages: Pages) -> APIRouter:
     async def remove(
         account: Caller, request: Request, endpoint_id: str, discard: Annotated[bool, Form()] = False
     ) -> Response:
+        if reason := await asyncio.to_thread(_why_in_use, account, endpoint_id):
+            return await asyncio.to_thread(one, account, request, endpoint_id, refusal=(422, reason))
         try:
             await endpoints.remove(account, endpoint_id, discard=discard)
         except BacklogError:

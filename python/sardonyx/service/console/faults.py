@@ -5,14 +5,15 @@ The present states of recipients, alerts and sources come first. A condition add
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import partial
 
 from sardonyx.service.accounts import notices, sources
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import counted, place
-from sardonyx.service.console.states import NO_CHANNEL, address_of, can_use_channel, delivery_state
+from sardonyx.service.console.states import NO_CHANNEL, address_of, can_use_channel, delivery_state, endpoints_named
 from sardonyx.service.notices.condition_texts import readable_sizes
 from sardonyx.service.notices.conditions import KINDS
 from sardonyx.service.notices.remedies import CONDITION_REMEDIES, SUSPENSION_REMEDY, letter_kind
@@ -28,6 +29,8 @@ RECENT = timedelta(days=1)
 _LISTED = 10
 """Recipients, alerts or outages that are listed one by one."""
 _ERRORS = ("source-failing", "source-stuck", "endpoint-loss", "disk-full", "delivery-held", "store-rewound")
+_OF_QUERY = ("subscription-incomplete", "subscription-repeat", "subscription-warning")
+"""The kinds of events that an edit of the alert may have repaired. If it has not, the next event shows that."""
 _REMEDIES = CONDITION_REMEDIES | {
     "dead-letters": "Review the dead letters.",
     "stream-warning": "Look at the stream's latest documents, and tell their sender if they are wrong.",
@@ -55,9 +58,10 @@ class Entry:
 def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
     """The faults that need attention, errors first, and the earlier faults of the last week. It blocks."""
     causes, now = account.causes(), account.clock.now()
-    current = {
-        key: entry for find in (_channels, _recipients, _alerts, _sources, _streams) for key, entry in find(account)
-    }
+    listed = sources.listed(account, with_internal=True)
+    addresses = {source.address for source in listed}
+    finders = (_channels, _recipients, _alerts, partial(_sources, listed=listed), _streams)
+    current = {key: entry for find in finders for key, entry in find(account)}
     current.update(_letters(causes, now))
     has_all_letters, earlier = sum(cause.count for cause in causes) < MANY, []
     for condition in notices.faults(account, with_new=True):
@@ -69,7 +73,11 @@ def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
             # Only the advice about a stream's clock has a stream. Newer dead letters must not displace that advice.
             if condition.stream and current[key].details[0][:200] not in condition.text:
                 current[key].details.append(condition.text)
-        elif not condition.is_recent(now) or (is_letters and has_all_letters):  # or they were retried or deleted
+        elif (
+            not condition.is_recent(now)
+            or (is_letters and has_all_letters)  # they were retried or deleted
+            or _has_lost_cause(account, condition, addresses)
+        ):
             earlier.append(_entry(condition, is_over=True))
         elif key in current:
             entry = current[key]
@@ -79,6 +87,22 @@ def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
         elif condition.kind != "endpoint-unreachable":
             current[key] = _entry(condition, is_over=False)
     return sorted(current.values(), key=lambda entry: entry.tone != "bad"), earlier
+
+
+def _has_lost_cause(account: Account, condition: notices.Fault, addresses: Collection[str]) -> bool:
+    """Whether the subject of a recent condition is removed, or is an alert that was changed after its fault."""
+    noun = KINDS[condition.kind].noun
+    if not condition.subject:
+        return False
+    if noun == "source":
+        return condition.subject not in addresses
+    if noun == "endpoint":
+        return not endpoints_named(account, [condition.subject])
+    if noun != "subscription":
+        return False
+    if (known := account.subscription(condition.subject)) is None:
+        return True
+    return condition.kind in _OF_QUERY and condition.until is not None and condition.until < known.changed_at
 
 
 def _channels(account: Account) -> Iterator[tuple[_Key, Entry]]:
@@ -131,13 +155,13 @@ def _alerts(account: Account) -> Iterator[tuple[_Key, Entry]]:
             yield ("sites",), Entry("warn", title, remedy=remedy)
 
 
-def _sources(account: Account) -> Iterator[tuple[_Key, Entry]]:
+def _sources(account: Account, listed: list[sources.Listed]) -> Iterator[tuple[_Key, Entry]]:
     wordings = {
         "failing": ("source-failing", "cannot be read", CONDITION_REMEDIES["source-failing"]),
         "entries_failing": ("source-warning", "has unreadable entries", "If this lasts, tell the source's publisher."),
         "suspended": ("source-failing", "is suspended", "Ask the operator of this service, or remove the source."),
     }
-    for source in sources.listed(account, with_internal=True):
+    for source in listed:
         if source.tenant == account.tenant_id and source.status in wordings:
             kind, verb, remedy = wordings[source.status]
             title = f"The source {f'“{source.title}”' if source.title else source.address} {verb}"
@@ -156,6 +180,9 @@ def _sources(account: Account) -> Iterator[tuple[_Key, Entry]]:
 
 def _streams(account: Account) -> Iterator[tuple[_Key, Entry]]:
     for stream, found in () if account.tenant_id else list(account.stages.remarks.unrecognised.items()):
+        last = account.documents(numbers=[found.last.number or 0], limit=1)
+        if not last or account.clock.now() - last[0].received_at >= RECENT:
+            continue
         title = f"The stream {stream} has received {counted(found.total, 'unrecognised document')}"
         remedy = "Alerts may miss these documents. Check whether the sender has changed its format."
         action = "Open the last document", place("documents", found.last.number)

@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -27,7 +27,9 @@ from sardonyx.errors import SardonyxError
 from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.service.console.charts import RANGES, top_of_scale
 from sardonyx.service.console.states import address_of, delivery_state
+from sardonyx.service.console.submissions import Handler, Submissions
 from sardonyx.service.console.summary import Titles
+from sardonyx.service.console.times import adopt_zone, local, local_times, own_times, user_zone
 from sardonyx.service.delivery.passages import spans
 from sardonyx.service.delivery.text import host_of
 from sardonyx.service.notices.remedies import letter_kind
@@ -76,7 +78,7 @@ def ago(moment: datetime | None, now: datetime | None = None) -> str:
             amount = round(abs(seconds) / size)
             unit = "day" if unit == "days" and amount == 1 else unit
             return f"{amount} {unit} ago" if seconds > 0 else f"in {amount} {unit}"
-    return f"{moment:%-d %B %Y}"
+    return f"{local(moment):%-d %B %Y}"
 
 
 def counted(number: int, thing: str = "", *, is_exact: bool = False) -> str:
@@ -150,6 +152,8 @@ class Pages:
 
     def __init__(self, service: Service) -> None:
         self.titles = Titles(service)
+        self.submissions = Submissions()
+        self.default_zone = service.settings.time_zone
         self._tenants = service.tenants
         self._templates = Environment(
             loader=PackageLoader("sardonyx.service.console"),
@@ -162,11 +166,13 @@ class Pages:
             ago=ago, counted=counted, found=found, host=host_of, marked=marked, size=wording.byte_size
         )
         self._templates.filters.update(address=address_of, shown_url=shown_url, letter_kind=letter_kind)
+        self._templates.filters.update(local=local, local_times=local_times, own_times=own_times)
         root = service.settings.root_path
         self._templates.globals.update(
             place=lambda *parts, **query: root + place(*parts, **query),
             root=root,
             is_hourly=is_hourly,
+            user_zone=user_zone,
             document_name=document_name,
             ranges=RANGES,
             top_of_scale=top_of_scale,
@@ -204,6 +210,8 @@ class Pages:
     def problem(self, request: Request, problem: Problem) -> HTMLResponse:
         """The page of a refused request. It reads nothing from the store."""
         status = problem.status_code
+        request.state.refusal = _reason(problem)
+        adopt_zone(request, self.default_zone)  # the gate's refusals reach no route
         response = self(request, "problem.html", status=status, code=status, reason=_reason(problem))
         response.headers.update({**(problem.headers or {}), "HX-Reselect": ".problem"})
         return response
@@ -265,7 +273,10 @@ def static_files() -> APIRouter:
 
 
 def route_class(pages: Pages, *, is_public: bool = False) -> type[APIRoute]:
-    """Routes whose refusals are pages for people, and not JSON. Public routes need no key."""
+    """Routes whose refusals are pages for people, and not JSON. Public routes need no key.
+
+    Their forms go through `Submissions`, and their times are in the user's zone.
+    """
 
     class Route(APIRoute):
         def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
@@ -273,8 +284,13 @@ def route_class(pages: Pages, *, is_public: bool = False) -> type[APIRoute]:
             handle = super().get_route_handler()
 
             async def answer(request: Request) -> Response:
+                adopt_zone(request, pages.default_zone)
+                submit = partial(pages.submissions.answer, handle=partial(with_problem_page, handle))
+                return await with_problem_page(submit, request)
+
+            async def with_problem_page(respond: Handler, request: Request) -> Response:
                 try:
-                    return await handle(request)
+                    return await respond(request)
                 except RequestValidationError as error:
                     fault = error.errors()[0]
                     problem = Problem(422, "http", f"{fault['loc'][-1]} is {fault.get('input')!r}: {fault['msg']}")

@@ -10,7 +10,6 @@ from urllib.parse import parse_qsl
 from fastapi import APIRouter, Request
 from fastapi.responses import RedirectResponse, Response
 
-from sardonyx.service.access.bodies import Body, BodyLimit
 from sardonyx.service.access.gate import COOKIE, require_own_page
 from sardonyx.service.console.rendering import Pages, is_only_here, route_class
 from sardonyx.service.problems import Problem
@@ -19,7 +18,6 @@ from sardonyx.service.tenants.keys import Key
 
 __all__ = ["refusal_page", "router"]
 
-_FORM = BodyLimit(16 * 1024, "", 0)
 _LOCAL_PATH = re.compile(r"/(?![/\\])[!-~]{0,2000}")
 _USED = "This link has expired or was already used. Ask for a new one, or sign in with an API key."
 
@@ -42,16 +40,6 @@ def _form(pages: Pages, request: Request, status: int, error: str | None = None,
     if status == 401:
         response.headers["WWW-Authenticate"] = "Bearer"
     return response
-
-
-async def _read_form(request: Request) -> dict[str, str]:
-    """The gate leaves the bodies of anonymous requests unread and unlimited."""
-    try:
-        body = await Request(request.scope, Body(request.receive, "", _FORM, request.state.memory).receive).body()
-    except Problem as problem:
-        problem.detail = "the form is too large or timed out"
-        raise
-    return dict(parse_qsl(body.decode("latin-1")))
 
 
 def router(service: Service, pages: Pages) -> APIRouter:
@@ -107,7 +95,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/sign-in")
     async def sign_in(request: Request) -> Response:
         require_own_page(request.headers)
-        form = await _read_form(request)
+        form = dict(parse_qsl((await request.body()).decode("latin-1")))
         if "code" in form:
             return await asyncio.to_thread(lambda: begin(request, keys.sign_in(form["code"])))
         return await asyncio.to_thread(with_key, request, form.get("key", "").strip(), form.get("target", "/"))

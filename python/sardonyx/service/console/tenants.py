@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from itertools import islice
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
@@ -46,6 +46,8 @@ _LABELS = {
     "buffered_bytes": "Buffered notifications (bytes)",
 }
 _QUOTAS = {name: _LABELS.get(name, name.replace("_", " ").capitalize()) for name in Quotas.model_fields}
+_Invitation = Literal["read", "read publish", "subscribe", "subscribe publish", "admin"]
+"""The scopes of a sign-in link."""
 
 
 def _quota_text(value: Any, separator: str = "") -> str:
@@ -68,10 +70,23 @@ def _quota(name: str, text: str) -> float | None:
     return None
 
 
-def _tenant(name: str, form: Mapping[str, str]) -> Tenant:
-    """The tenant of a form, in which an empty quota means the default. Raises `SettingsError`."""
-    lines = (map(str.strip, form.get(each, "").splitlines()) for each in ("streams", "publish_streams"))
-    read, published = (tuple(dict.fromkeys(filter(None, each))) for each in lines)
+def _streams(text: str, known: Collection[str]) -> tuple[str, ...]:
+    """The streams on separate lines or between commas. A line that is the name of a known stream stays whole.
+
+    >>> _streams("a, b\\nc,d\\n a", known=["c,d"])
+    ('a', 'b', 'c,d')
+    """
+    lines = map(str.strip, text.splitlines())
+    names = (name.strip() for line in lines for name in ([line] if line in known else line.split(",")))
+    return tuple(dict.fromkeys(filter(None, names)))
+
+
+def _tenant(service: Service, name: str, form: Mapping[str, str]) -> Tenant:
+    """The tenant of a form, in which an empty quota means the default. Raises `SettingsError`. It blocks."""
+    known = streams(service)
+    if (owner := service.tenants.get(name)) is not None and (former := owner.scope.tenant) is not None:
+        known += [*former.streams, *former.publish_streams]
+    read, published = (_streams(form.get(each, ""), known) for each in ("streams", "publish_streams"))
     return Tenant(name, read, published, {each: _quota(each, form[each]) for each in _QUOTAS if form.get(each)})
 
 
@@ -129,7 +144,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         try:
             if service.tenants.get(name) is not None:
                 raise SettingsError(f"there is a tenant {name!r} already; change it on its page")
-            await management.put(service, _tenant(name, form))
+            await management.put(service, await asyncio.to_thread(_tenant, service, name, form))
         except SettingsError as error:
             return await asyncio.to_thread(listing, request, form, error)
         return RedirectResponse(place("tenants", name), 303)
@@ -142,7 +157,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     async def change(request: Request, tenant_id: str) -> Response:
         form, account = await _read_form(request), account_of(tenant_id)
         try:
-            await management.put(service, _tenant(tenant_id, form))
+            await management.put(service, await asyncio.to_thread(_tenant, service, tenant_id, form))
         except SettingsError as error:
             return await asyncio.to_thread(one, request, account, form, f"Not saved: {error}")
         return RedirectResponse(place("tenants", tenant_id), 303)
@@ -157,8 +172,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
     @routes.post("/tenants/{tenant_id}/sign-in-link")
     async def link(
-        account: Caller, request: Request, tenant_id: str, fields: Annotated[LinkFields, Form()]
+        account: Caller, request: Request, tenant_id: str, scopes: Annotated[_Invitation, Form()] = "subscribe"
     ) -> Response:
+        fields = LinkFields.model_validate({"scopes": scopes.split()})
         made = await sign_in_link(account, request, tenant_id, fields)
         return await asyncio.to_thread(
             pages, request, "link.html", link=made.url, owner=tenant_id, scopes=fields.scopes

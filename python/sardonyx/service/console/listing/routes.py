@@ -9,7 +9,7 @@ from functools import partial
 from itertools import islice
 from typing import Annotated, NamedTuple
 
-from fastapi import APIRouter, Header, HTTPException, Query, Request
+from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import Response
 from pydantic import Field
 
@@ -26,6 +26,7 @@ from sardonyx.service.console.listing.rows import Row, add_outcomes, columns_of,
 from sardonyx.service.console.listing.search import PAGE_ROWS, Budget, Search
 from sardonyx.service.console.rendering import HEADERS, Pages, route_class
 from sardonyx.service.console.summary import streams
+from sardonyx.service.problems import Problem
 from sardonyx.service.rules import first_alert_of, states_of, unanswered_of
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.scope import NOTICES
@@ -70,9 +71,10 @@ def _page(account: Account, filters: Filters, after: int = 0) -> _Page:
     return _Page(search, rows, None if last is None else last.position, states.has_more_alerts)
 
 
-def _check(filters: Filters) -> None:
+def _wrong_period(filters: Filters) -> Problem | None:
     if filters.since and filters.until and filters.since > filters.until:
-        raise HTTPException(422, f"the first day, {filters.since}, is after the last day, {filters.until}")
+        return Problem(422, "http", f"the first day, {filters.since}, is after the last day, {filters.until}")
+    return None
 
 
 def _alert_names(account: Account) -> dict[str, str]:
@@ -87,18 +89,22 @@ def router(pages: Pages) -> APIRouter:
 
     @routes.get("/documents")
     def documents(account: Caller, request: Request, filters: Annotated[Filters, Query()]) -> Response:
-        _check(filters)
+        return listing(account, request, filters, _wrong_period(filters))
+
+    def listing(account: Account, request: Request, filters: Filters, error: Problem | None) -> Response:
         known = account.subscription(filters.subscription) if filters.subscription else None
         unanswered = None if known is None else unanswered_of(account, known)
         with account.metered():
             page = _page(account, filters)
-            gaps = gaps_of(account, filters) if filters.q or filters.days else None
+            gaps = gaps_of(account, filters) if error is None and (filters.q or filters.days) else None
         names = _alert_names(account)
         if filters.subscription:  # the matches of a removed subscription stay
             names[filters.subscription] = account.shown_name(filters.subscription)
         return pages(
             request,
             "documents.html",
+            status=200 if error is None else error.status_code,
+            error=None if error is None else error.detail,
             filters=filters,
             page=page,
             stopped_at=page.search.stopped_at if len(page.rows) < PAGE_ROWS else None,
@@ -120,10 +126,15 @@ def router(pages: Pages) -> APIRouter:
         return documents(account, request, filters.model_copy(update={"live": not filters.waiting}))
 
     @routes.get("/documents.csv")
-    def export(account: Caller, filters: Annotated[Filters, Query()]) -> Response:
-        _check(filters)
+    def export(account: Caller, request: Request, filters: Annotated[Filters, Query()]) -> Response:
+        if error := _wrong_period(filters):
+            return listing(account, request, filters, error)
+        try:
+            table = as_csv(account, filters)
+        except Problem as problem:
+            return listing(account, request, filters, problem)
         headers = {"Content-Disposition": 'attachment; filename="documents.csv"', "Cache-Control": "no-store"}
-        return download(as_csv(account, filters), "text/csv", HEADERS | headers, account.settings.data)
+        return download(table, "text/csv", HEADERS | headers, account.settings.data)
 
     @routes.get("/live/events")
     async def events(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator
+from datetime import UTC
 from functools import partial
 from operator import attrgetter
 from typing import NamedTuple, TypeVar
@@ -17,6 +18,7 @@ from sardonyx.service.accounts.backtesting import holding
 from sardonyx.service.console.listing.deadlines import open_deadlines
 from sardonyx.service.console.listing.filters import Filters
 from sardonyx.service.console.listing.words import Words
+from sardonyx.service.console.times import local, user_zone
 from sardonyx.service.intake.indexing import search_key
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.document_search import Candidate, DocumentReads
@@ -143,7 +145,11 @@ class Search:
             yield from _windows(read, after, before)
             return
         yield from _windows(read, max(after, self._indexed_up_to), before)
-        if span := self._reads.span(days.start, days.stop - 1, is_stated=self._filters.dates == "stated"):
+        # The index has the days of arrival in UTC, which overlap the user's neighbouring days.
+        margin = 0 if user_zone() is UTC else 1
+        if span := self._reads.span(
+            days.start - margin, days.stop - 1 + margin, is_stated=self._filters.dates == "stated"
+        ):
             yield from _windows(read, max(after, span[0] - 1), min(before, span[1] + 1, self._indexed_up_to + 1))
 
     def _within_budget(self) -> Iterator[Candidate]:
@@ -170,7 +176,7 @@ class Search:
         if self._days is None or self._lacks_day(candidate):
             return True
         stated_day = candidate.day if filters.dates == "stated" else None
-        return (stated_day or candidate.received_at.toordinal()) in self._days
+        return (stated_day or local(candidate.received_at).toordinal()) in self._days
 
     def _lacks_day(self, candidate: Candidate) -> bool:
         is_indexed = candidate.is_sample or (candidate.number or 0) <= self._indexed_up_to
@@ -179,7 +185,7 @@ class Search:
     def _has_wanted_content(self, candidate: Candidate, payload: bytes) -> bool:
         if self._days is not None and self._lacks_day(candidate):
             _, stated_day = self._index.keys_of(candidate.stream, payload)
-            if (stated_day or candidate.received_at.toordinal()) not in self._days:
+            if (stated_day or local(candidate.received_at).toordinal()) not in self._days:
                 return False
         summary = (candidate.details.summary if candidate.details else None) or ""
         return self._words is None or self._words.are_in(f"{candidate.document_id}\n{summary}", payload)

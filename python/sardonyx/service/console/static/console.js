@@ -1,25 +1,12 @@
 // All that htmx does not do.
 
-// Times are written in UTC; people live elsewhere.
-(() => {
-  const clock = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" });
-  const whole = new Intl.DateTimeFormat(undefined, { dateStyle: "long", timeStyle: "medium" });
-  const localise = (root) => {
-    for (const time of root.querySelectorAll("time[datetime]")) {
-      const moment = new Date(time.dateTime);
-      if (time.classList.contains("clock")) time.textContent = clock.format(moment);
-      time.title = whole.format(moment);
-    }
-  };
-  localise(document);
-  const zone = document.getElementById("zone");
-  if (zone) zone.textContent = `Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`;
-  new MutationObserver((changes) => {
-    for (const change of changes) {
-      for (const node of change.addedNodes) if (node.nodeType === Node.ELEMENT_NODE) localise(node);
-    }
-  }).observe(document.getElementById("main"), { childList: true, subtree: true });
-})();
+// A page that returns from the browser's cache may send the same form again on purpose, so it needs new tickets.
+addEventListener("pageshow", ({ persisted }) => {
+  for (const ticket of persisted ? document.getElementsByName("form_ticket") : []) {
+    const nonce = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0"));
+    ticket.value = ticket.value.replace(/^\w+/, nonce.join(""));
+  }
+});
 
 // With another stream, the server chooses one of its documents.
 document.querySelector("#try #stream")?.addEventListener("input", () => {
