@@ -8,6 +8,7 @@ from sardonyx import Subscription
 from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.relational import install
 from sardonyx.store import Store, tables
+from tests.support.migrated import BACK_TO_0031
 
 NOW = datetime(2025, 5, 1, tzinfo=UTC)
 FEED = "https://feeds.example/private/rss?appid=1&as=xml"
@@ -56,7 +57,8 @@ def test_stored_texts_lose_the_paths_of_urls(store):
         install(store)
     store.register_many([Subscription("all", "/notice")])
     with store.writing() as connection:
-        connection.execute(sa.text("UPDATE sardonyx_version SET version_num = '0037'"))
+        for statement in BACK_TO_0031:
+            connection.execute(sa.text(statement))
 
     Store(store.engine.url.render_as_string(hide_password=False)).close()
     with store.reading() as connection:
