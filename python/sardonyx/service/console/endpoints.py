@@ -224,7 +224,8 @@ def router(pages: Pages) -> APIRouter:
             try:
                 moment = read_time(since)
             except ValueError, OverflowError:
-                raise HTTPException(422, f"{since!r} is not a valid time; write it as 2026-05-04T14:30") from None
+                reason = f"{since!r} is not a valid time; write it as 2026-05-04T14:30"
+                raise HTTPException(422, reason if since else "choose the day and the time to replay from") from None
         await endpoints.resume(account, endpoint_id, since=moment, newest=start == "newest")
         return RedirectResponse(place("endpoints", endpoint_id), 303)
 
