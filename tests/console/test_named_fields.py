@@ -168,7 +168,7 @@ def test_the_form_says_what_counts_and_what_is_left_out(site):
     assert user.get("/v1/subscriptions/total") == saved
     edited = saved["query"].replace("> 5000", "> 7")
     user.subscribe("total", edited, language="xscl", namespaces=saved["namespaces"])
-    assert "5,000 EUR" not in Form(user, "/subscriptions/total").text("main")
+    assert "above 5,000 EUR" not in Form(user, "/subscriptions/total").text("main")
 
     form = Form(user, "/alerts/new?kind=filter")
     form.send(**click(form.page, "6000.5")).send(use="yes")

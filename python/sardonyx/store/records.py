@@ -413,8 +413,6 @@ class Backtest:
     """For a join, what each block matches by itself."""
     samples: int = 0
     """For a join, how many of the tried documents are samples."""
-    looks_back: bool = False
-    """Whether it is a join that would start from the stored documents by default."""
 
     @property
     def faults(self) -> list[str]:
@@ -426,13 +424,18 @@ class Backtest:
         return found if self.undecided_reason is None else [*found, f"error: {self.undecided_reason}"]
 
     @property
+    def shortcomings(self) -> list[str]:
+        """Why documents may be missing from the result, for messages."""
+        found = [f"it could not be evaluated on {self.undecided:,} of them"] if self.undecided else []
+        return [*found, f"the backtest was cut short by {self.cut_short}"] if self.cut_short else found
+
+    @property
     def caveats(self) -> list[str]:
         """Why the result may be incomplete, for messages."""
-        found = [f"it could not be evaluated on {self.undecided:,} of them"] if self.undecided else []
-        if self.open_deadlines:
-            count = "1 deadline was" if self.open_deadlines == 1 else f"{self.open_deadlines:,} deadlines were"
-            found.append(f"{count} still open after the last document")
-        return [*found, f"the backtest was cut short by {self.cut_short}"] if self.cut_short else found
+        if not self.open_deadlines:
+            return self.shortcomings
+        count = "1 deadline was" if self.open_deadlines == 1 else f"{self.open_deadlines:,} deadlines were"
+        return [f"{count} still open after the last document", *self.shortcomings]
 
 
 @dataclass(frozen=True, slots=True)

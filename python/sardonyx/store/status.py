@@ -5,6 +5,7 @@ A pause is a suspension with the reason `PAUSED`, so whatever follows the store 
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sardonyx.errors import InvalidFieldError, SardonyxError
+from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.store import tables
 
 __all__ = [
@@ -26,6 +28,7 @@ __all__ = [
     "STATUS",
     "Status",
     "invalid_names",
+    "pauses_of",
     "rename",
     "set_links",
     "write",
@@ -33,6 +36,7 @@ __all__ = [
 
 _subscription = tables.subscription.c
 _LONGEST = 200
+_KEPT_PAUSES = 100
 _CONTROL = re.compile("[\0-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 _INVALID = f"display_name must be one line of at most {_LONGEST} characters"
 
@@ -88,6 +92,16 @@ def set_links(connection: sa.Connection, subscription_ids: Sequence[str], *, has
         connection.execute(sa.insert(linked).from_select(["subscription"], number), rows)
 
 
+def pauses_of(connection: sa.Connection, number: int) -> list[tuple[datetime, datetime]]:
+    """The starts and ends of the last finished pauses of the subscription with a number."""
+    pauses = connection.scalar(sa.select(_subscription.pauses).where(_subscription.number == number))
+    return [(from_microseconds(start), from_microseconds(end)) for start, end in json.loads(pauses or "[]")]
+
+
+def _with_pause(pauses: str | None, start: datetime, end: datetime) -> str:
+    return json.dumps([*json.loads(pauses or "[]"), [to_microseconds(start), to_microseconds(end)]][-_KEPT_PAUSES:])
+
+
 def write(connection: sa.Connection, table: pa.Table, version: int, now: datetime) -> None:
     """Apply the `STATUS` of rows that this transaction has just registered, as the change `version`."""
     if all(table[name].null_count == table.num_rows for name in STATUS.names):
@@ -109,9 +123,13 @@ def write(connection: sa.Connection, table: pa.Table, version: int, now: datetim
         pause = update.where(_subscription.suspended_at.is_(None))
         pause = pause.values(suspended_at=now, suspended_reason=PAUSED)
         connection.execute(pause, [{"name": name} for name in paused])
-    if resumed := ids.filter(pc.invert(table["paused"])).to_pylist():
-        kept = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
-        resumed = set(connection.scalars(kept)) & set(resumed)
-    if resumed:
-        resume = update.values(suspended_at=None, suspended_reason=None, resumed_at=now)
-        connection.execute(resume, [{"name": name} for name in resumed])
+    if resumed := set(ids.filter(pc.invert(table["paused"])).to_pylist()):
+        kept = sa.select(*_subscription["subscription_id", "pauses", "suspended_at"])
+        ended = [
+            {"name": name, "ended": _with_pause(pauses, since, now)}
+            for name, pauses, since in connection.execute(kept.where(IS_PAUSED, _subscription.version == version))
+            if name in resumed
+        ]
+        resume = update.values(suspended_at=None, suspended_reason=None, resumed_at=now, pauses=sa.bindparam("ended"))
+        if ended:
+            connection.execute(resume, ended)

@@ -95,14 +95,13 @@ def test_the_api_and_the_console_replay_unless_they_are_told_not_to(site):
         user.ok("PUT", f"/v1/subscriptions/put-{name}{option}", fields)
         user.ok("POST", f"/v1/subscriptions{option}", json.dumps([{"id": f"import-{name}", **fields}]), headers=as_json)
     form = {**fields, "subscription_id": "console"}
-    assert '<p id="replay-option" hidden>' in user.ask("POST", "/try", data=form).text
-    assert '<p id="replay-option">' in user.ask("POST", "/try", data=form | {"query": UNSHIPPED}).text
     user.ask("POST", "/try", data=form | {"do": "save"})
+    user.ask("POST", "/try", data=form | {"do": "save", "subscription_id": "declined", "replay": ""})
     while site.service.is_rebuilding():
         site.service.stages.joins.rebuild()
     user.publish("shop", "o1", order(1).payload)
-    names = ["put-default", "import-default", "console", "put-empty", "import-empty"]
-    assert [site.service.pending(name).open for name in names] == [0, 0, 0, 1, 1]
+    names = ["put-default", "import-default", "console", "put-empty", "import-empty", "declined"]
+    assert [site.service.pending(name).open for name in names] == [0, 0, 0, 1, 1, 1]
 
 
 def test_earlier_documents_count_for_new_results_but_notify_nobody(rig):

@@ -144,6 +144,7 @@ _ROUTES = {
         POST /subscriptions/{subscription_id:text}
         POST /feed-address/{subscription_id:text}
         POST /pause-subscription/{subscription_id:text}
+        POST /include-stored/{subscription_id:text}
         POST /rename-subscription/{subscription_id:text}
         POST /remove-subscription/{subscription_id:text}
         POST /endpoints

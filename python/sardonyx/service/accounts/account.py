@@ -691,12 +691,14 @@ class Account(Queries):
         area: str | None = None,
         payloads: bool = True,
         with_samples: bool = True,
+        until_now: bool = False,
     ) -> Backtest:
         """Which of the newest stored documents a draft would have matched, within `settings.limits`.
 
         A join gets them in their order, and matches the document of each notification. With `payloads` the matches in
-        the result have their bytes. `with_samples` includes uploaded samples. Raises `SubscriptionError`, and
-        `InvalidFieldError` for an area that cannot apply.
+        the result have their bytes. `with_samples` includes uploaded samples. With `until_now`, time goes on after the
+        last document if the documents are undated. Raises `SubscriptionError`, and `InvalidFieldError`
+        for an area that cannot apply.
         """
         if area is not None and (reason := self.draft_area_refusal(draft)):
             raise InvalidFieldError(reason)
@@ -705,8 +707,16 @@ class Account(Queries):
             select = self.recipient(draft, area).select
             limits, streams = self.settings.limits, self.references.streams
             if draft.language == "xscl":
+                until = self.clock.now() if until_now else None
                 found = join_backtests.backtest(
-                    self, limits, draft, documents, select if area else None, streams, with_samples=with_samples
+                    self,
+                    limits,
+                    draft,
+                    documents,
+                    select if area else None,
+                    streams,
+                    with_samples=with_samples,
+                    until=until,
                 )
             else:
                 found = backtesting.backtest(self, limits, draft, documents, select, with_samples=with_samples)

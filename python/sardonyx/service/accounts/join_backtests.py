@@ -108,7 +108,7 @@ def backtest(
         per_day, tally.since, cut_short, len(tally.undecided), tally.reason, unreadable.found, unreadable.cut_short,
         notifications=sum(tally.counts[row.number] for row in matched),
         open_deadlines=engine.pending(name, 0)[0] if index.has_deadlines else None,
-        blocks=tuple(blocks.trials), samples=tally.samples, looks_back=outline.looks_back,
+        blocks=tuple(blocks.trials), samples=tally.samples,
     )  # fmt: skip
 
 

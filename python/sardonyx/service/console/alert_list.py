@@ -25,13 +25,12 @@ from sardonyx.service.console.rendering import Pages, route_class
 from sardonyx.service.console.states import State, alert_state, delivery_state, endpoints_named
 from sardonyx.service.console.summary import streams
 from sardonyx.service.rules import (
-    alert_of,
     all_unanswered,
     first_alert_of,
-    rule_of,
     second_alert_mismatch,
     second_alerts_of,
 )
+from sardonyx.service.rules.made import shown_alert, shown_rule
 from sardonyx.service.service import Service
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES
@@ -120,12 +119,12 @@ def _sentence_of(account: Account, known: StoredSubscription) -> str | None:
     """What a subscription that a form has made looks for, if not for words."""
     if notices.is_for_address(known):
         return "Every notice of a failure"
-    return None if (rule := rule_of(account, known)) is None else rule.sentence
+    return None if (rule := shown_rule(account, known)) is None else rule.sentence
 
 
 def _shows(account: Account, known: StoredSubscription, text: str) -> bool:
     """Whether an alert's row contains a text. It does not show the query that a form has made, nor a renamed id."""
-    alert = alert_of(account, known)
+    alert = shown_alert(account, known)
     shown = (_sentence_of(account, known) or known.subscription.query) if alert is None else alert.words
     return text.lower() in f"{known.shown_name} {shown}".lower()
 
@@ -220,7 +219,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             faults=faults,
             has_documents=bool(account.documents(limit=1, with_samples=True)),
             total=account.subscription_count() if following or after else None,
-            alert_of=partial(alert_of, account),
+            alert_of=partial(shown_alert, account),
             sentence_of=partial(_sentence_of, account),
             following=following,
             suspended=suspended,

@@ -19,6 +19,7 @@ from sardonyx.model import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.publishing.areas.geometry import as_geojson, as_written
 from sardonyx.service.access.rules import Caller
+from sardonyx.service.accounts import inclusion
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import free_name, is_named_after, name_of_words, require_free
@@ -55,6 +56,7 @@ from sardonyx.service.rules import (
     surprises,
     update_second_alerts,
 )
+from sardonyx.service.rules.conditions import case_hints
 from sardonyx.service.schedules import Schedule, full_hours, is_hourly, time_zones
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Backtest, EndpointState, StoredSubscription
@@ -100,8 +102,8 @@ class Fields:
     name: str = ""
     changes: str = ""
     """The subscription that is being changed."""
-    replay: str = ""
-    """Not empty if a new join is to start from the samples and the stored documents, even if it does not look back."""
+    replay: str | None = None
+    """Not empty to include the stored documents and samples. Without the field, only a new rule includes them."""
     safeguard: str = ""
     """Not empty to save the second alerts too, where the form offers them."""
     finished: str = ""
@@ -172,11 +174,13 @@ def router(pages: Pages) -> APIRouter:
                 if fields.changes:
                     shown = await asyncio.to_thread(form.display_name, fields, alert)
                     name = await save_alert(account, alert, target, fields.changes, replaces=True, display_name=shown)
+                    if fields.replay:
+                        await asyncio.to_thread(inclusion.include, account, name)
                 else:
                     if isinstance(alert, Rule):
                         await asyncio.to_thread(require_one_direction, account, alert)
                     words = await asyncio.to_thread(form.words_of, alert, fields.finished)
-                    replay = True if fields.replay else None
+                    replay = fields.replay != ""
                     name = await save_alert(account, alert, target, fields.name, replay=replay, words=words)
                 await update_second_alerts(
                     account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes
@@ -366,12 +370,14 @@ class Form:
         for sample in () if rule is None else rule.samples.values():
             self._pages.load_titles(sample.offered)
         sides = () if fields.rule is None else fields.rule.sides
+        changed = account.subscription(fields.changes) if fields.changes else None
         return self._pages(
             request,
             "alert.html",
             status=200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
             fields=self._with_options(fields),
-            changed=account.subscription(fields.changes) if fields.changes else None,
+            changed=changed,
+            offers_inclusion=self._offers_inclusion(fields, changed),
             streams=self._streams(fields.stream, *(each.stream for each in sides)),
             rule=rule,
             pickers=pickers,
@@ -386,6 +392,14 @@ class Form:
             answer=answer,
             error=None if error is None else error.message,
         )
+
+    def _offers_inclusion(self, fields: Fields, changed: StoredSubscription | None) -> bool:
+        """Whether the rule is a new rule over time, or a saved rule that leaves out stored documents."""
+        if fields.rule is None or fields.rule.kind == "filter":
+            return False
+        with suppress(SubscriptionError):  # the preview reports it
+            return changed is None or bool(inclusion.left_out(self._account, changed))
+        return False
 
     def _formats(self, fields: Fields, rule: RuleForm | None) -> dict[str, Profile]:
         """By stream, the profiles whose finished rules are offered."""
@@ -461,12 +475,13 @@ class Form:
             ignored = ignored_area(account, draft, alert.area)
             area = None if ignored else alert.area
             with account.metered():
-                found = answer.backtest = account.backtest(draft, area=area, payloads=False)
+                found = answer.backtest = account.backtest(draft, area=area, payloads=False, until_now=True)
                 words = alert.words if isinstance(alert, Alert) else ""
                 answer.previews = list(previews(account, found.documents[:_SHOWN], draft, words))
                 misleading = cautions(alone(account, draft), "draft", draft.query)
                 if isinstance(alert, Rule):
                     answer.rule, answer.hints = alert, [*remarks(account, draft, found), *misleading, *ignored]
+                    answer.hints += case_hints(account, alert, found)
                     answer.gaps = gaps_of(account, alert)
                     answer.has_pasted_match = self._has_pasted_match(fields, draft)
                     return answer

@@ -13,7 +13,7 @@ from fastapi.responses import RedirectResponse, Response
 from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.publishing.areas.geometry import read_area
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.accounts import editing
+from sardonyx.service.accounts import editing, inclusion
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.matches import match_page
@@ -26,7 +26,6 @@ from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.notices.notices import TIE, has_tie
 from sardonyx.service.rules import (
-    alert_of,
     coverage_of,
     first_alert_of,
     ids_with_second_alerts,
@@ -36,10 +35,12 @@ from sardonyx.service.rules import (
     second_alerts_of,
     unanswered_of,
 )
+from sardonyx.service.rules.made import shown_alert, shown_rule
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import Backtest, StoredSubscription
+from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.matches import matches_since_change
 from sardonyx.wording import duration
 
@@ -84,6 +85,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         span: str = "week",
     ) -> Response:
         known, axis = _known(account, subscription_id), axis_of(account, span)
+        is_rebuilding = account.is_rebuilding(subscription_id)  # asked first, since the replay may end meanwhile
         (row,) = rows_of(account, [known], axis)
         match_count = matches_since_change(account, known.number)
         deadlines = account.pending(subscription_id, _NEWEST)
@@ -98,7 +100,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
         is_shared = is_filter and account is service and subscription_id in service.broker
         question = None
         is_replayed = False
+        left_out = None
         try:
+            left_out = inclusion.left_out(account, known)
             if known.subscription.language == "xscl":
                 question = joins.ask(account, known.subscription, request.query_params.getlist("document"))
                 is_replayed = account.keeps_state_in_pause(known) and account.awaits_replies(known.subscription)
@@ -116,8 +120,10 @@ def router(service: Service, pages: Pages) -> APIRouter:
             "subscription.html",
             status=200 if error is None else 422,
             known=known,
-            alert=alert_of(account, known),
-            rule=rule,
+            alert=shown_alert(account, known),
+            rule=rule or shown_rule(account, known),
+            is_own=not prefix_in(subscription_id),
+            left_out=left_out,
             opposite=None if rule is None else opposite_rule(account, rule, subscription_id),
             unanswered=unanswered_of(account, known),
             is_replayed=is_replayed,
@@ -133,7 +139,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             openers=openers,
             told=told,
             deadlines=deadlines,
-            is_rebuilding=account.is_rebuilding(subscription_id),
+            is_rebuilding=is_rebuilding,
             losses=editing.losses_by_pause(account, known),
             waiting=sum(
                 editing.waiting_count(account, name) for name in ids_with_second_alerts(account, subscription_id)
@@ -165,6 +171,15 @@ def router(service: Service, pages: Pages) -> APIRouter:
                 editing.pause(account, name)
             except SardonyxError as error:
                 return one(account, request, name, error=f"Not paused: {error.message}")
+        return RedirectResponse(place("subscriptions", subscription_id), 303)
+
+    @routes.post("/include-stored/{subscription_id:text}")
+    def include_stored(account: Caller, request: Request, subscription_id: str) -> Response:
+        _known(account, subscription_id)
+        try:
+            inclusion.include(account, subscription_id)
+        except SardonyxError as error:
+            return one(account, request, subscription_id, error=f"Not included: {error.message}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/rename-subscription/{subscription_id:text}")

@@ -48,6 +48,7 @@ from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, lines
 from sardonyx.service.console.states import addresses
 from sardonyx.service.console.summary import streams
+from sardonyx.service.console.why_not import Verdict, verdict_of
 from sardonyx.service.rules import update_second_alerts
 from sardonyx.service.value_paths import Choice
 from sardonyx.store import Delivery
@@ -89,8 +90,8 @@ class Fields:
     condition: str = ""
     changes: str = ""
     """The subscription that is being changed; what the page does not show of it stays."""
-    replay: str = ""
-    """Not empty if a new join is to start from the stored documents."""
+    replay: str | None = None
+    """Empty if a new join is to start without the stored documents and samples."""
 
     @classmethod
     def of(cls, given: Mapping[str, Any]) -> Fields:
@@ -131,6 +132,8 @@ class Answer:
     """The earlier match that the document updates or cancels, if it is delivered only for that reason."""
     remarks: tuple[str, ...] = ()
     drawing: Drawing | None = None
+    verdict: Verdict | None = None
+    """For a saved alert and a stored document, the answer to "Why not"."""
 
 
 def router(pages: Pages) -> APIRouter:
@@ -263,7 +266,7 @@ class Trial:
         try:
             name = await asyncio.to_thread(self._id_to_save, fields)
             may_publish = request.state.key.allows("publish")
-            replay = True if fields.replay else None
+            replay = None if name == fields.changes else fields.replay != ""
             change = partial(self._checked, fields, name)
             saved = await edit(self._account, name, change, may_publish=may_publish, replay=replay, with_samples=True)
             await update_second_alerts(self._account, name, is_new=saved.is_new)
@@ -408,6 +411,7 @@ class Trial:
                     answer.follows or (answer.explanation.matched and not answer.is_elsewhere)
                 ):
                     self._note_suppression(answer, fields, document, number)
+                answer.verdict = self._verdict(answer, fields, draft)
             except (DocumentError, EvaluationError) as error:
                 answer.document_error = error
             namespaces = draft.namespaces or (profile.prefixes() if profile else None)
@@ -415,6 +419,20 @@ class Trial:
             choices = [Choice(offer.start, offer.at, offer.element, offer.text) for offer in offered]
             answer.picker = Picker(*lines(text, found), choices)
         return answer
+
+    def _verdict(self, answer: Answer, fields: Fields, draft: Subscription) -> Verdict | None:
+        """None if the user has changed the query, or if the area, an earlier match or a suppression decides."""
+        known = self._changed(fields)
+        stored = None if known is None or fields.pasted.strip() else self._stored(fields.document)
+        if known is None or stored is None or answer.follows or answer.is_suppressed:
+            return None
+        saved = known.subscription
+        if (draft.query, draft.language, draft.stream) != (saved.query, saved.language, saved.stream):
+            return None
+        said = answer.explanation
+        if (said is None and saved.language != "xscl") or (said is not None and said.matched and answer.is_elsewhere):
+            return None
+        return verdict_of(self._account, known, stored, said)
 
     def _note_suppression(self, answer: Answer, fields: Fields, document: Document, number: int) -> None:
         if fields.changes and (part := self._account.suppression(fields.changes, document, number)) is not None:

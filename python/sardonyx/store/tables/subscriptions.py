@@ -67,6 +67,7 @@ subscription = Table(
     Column("once_per_seconds", Double),
     Column("display_name", Text),
     Column("resumed_at", MOMENT),
+    Column("pauses", Text),
     sqlite_autoincrement=True,
 )
 """The subscriptions as they are now. `version` is the change that brought each one, `namespaces` a JSON object.
@@ -75,7 +76,7 @@ subscription = Table(
 `endpoint`, notifies only of documents about `area` (GeoJSON), and tells the owner if no document matches for
 `expect_every_seconds`. It counts the matches since the last change, some time after they happen.
 A suspended subscription is not matched, and a paused one is suspended for the reason `status.PAUSED`;
-its last pause ended at `resumed_at`.
+its last pause ended at `resumed_at`. `pauses` is JSON with the starts and ends of its last pauses, in microseconds.
 One that `is_isolated` is a tenant's join, which only the service matches. People see `display_name` in place of the id.
 `size_bytes` is what a tenant's subscription counts against its quota; null if the service has not measured it.
 The service notifies once in `once_per_seconds` for each value of the XPath `once_per`.
