@@ -9,6 +9,7 @@ from .column.functions import matcher as matcher
 from .column.functions import notification_rows as notification_rows
 from .column.population import Population as Population
 from .column.population import prepare as prepare
+from .drafts.columns import infer_fields as infer_fields
 from .joins.batch import join as join
 from .pipeline.runner import run_pipeline as run_pipeline
 from .publishing.each_batch import publish_each_batch as publish_each_batch

@@ -6,6 +6,7 @@ Spark delivers the values of a task when that task has succeeded, before its job
 from __future__ import annotations
 
 import logging
+import threading
 import uuid
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
@@ -17,13 +18,15 @@ from pyspark import Accumulator, AccumulatorParam
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.portability import is_connect
+from sardonyx.spark.rescued_totals import RescuedTotals, TaskRescues
 
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
     from sardonyx.fields.details import LostDetails
+    from sardonyx.fields.tally import FieldTally
 
-__all__ = ["collector", "logging_on_driver", "relaying", "report_details", "task_log", "warnings_of"]
+__all__ = ["collector", "logging_on_driver", "relaying", "report_details", "report_rescued", "task_log", "warnings_of"]
 
 TASK_WARNINGS = 20
 """How many warnings of one task the driver repeats; the others are counted."""
@@ -62,7 +65,7 @@ def logging_on_driver(function: ArrowFunction, spark: SparkSession, scope: str |
 @cache
 def warnings_of(context: SparkContext) -> Accumulator[Any]:
     """The accumulator that `relaying` sends warnings to."""
-    return collector(context, _DriverLog())
+    return collector(context, _DriverLog(context))
 
 
 class _DriverLog:
@@ -72,11 +75,20 @@ class _DriverLog:
     and logged only here, since a loss such as a varying order may show only across tasks.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, context: SparkContext) -> None:
         self._recent: OrderedDict[tuple[str, str], Any] = OrderedDict()
+        self._lock = threading.Lock()
+        self._rescued = RescuedTotals(context, lambda scope, message: self._log(scope, message, message))
 
-    def extend(self, warnings: Iterable[tuple[str, str, str | LostDetails]]) -> None:
+    def extend(self, warnings: Iterable[tuple[str, str, str | LostDetails | TaskRescues]]) -> None:
         for scope, topic, content in warnings:
+            if isinstance(content, TaskRescues):
+                self._rescued.add(scope, content)
+            else:
+                self._log(scope, topic, content)
+
+    def _log(self, scope: str, topic: str, content: str | LostDetails) -> None:
+        with self._lock:
             if not isinstance(content, str):
                 details = self._recent.setdefault((scope, topic), content)
                 self._recent.move_to_end((scope, topic))
@@ -98,6 +110,7 @@ class _TaskLog(logging.Handler):
         self.omitted = 0
         self.details: list[LostDetails] | None = None
         """The details for the driver; None unless the log belongs to `relaying`."""
+        self.rescues: list[TaskRescues] = []
 
     def emit(self, record: logging.LogRecord) -> None:
         if len(self.messages) < TASK_WARNINGS:
@@ -120,15 +133,33 @@ def relaying(warnings: Accumulator[Any], scope: str) -> Iterator[None]:
         yield
     warnings.add([(scope, log.topics.get(message, message), message) for message in log.messages])
     warnings.add([(scope, details.topic, details) for details in log.details])
+    warnings.add([(scope, "", rescues) for rescues in log.rescues])
 
 
 def report_details(details: LostDetails) -> None:
     """In a task: leave the details that fields have lost to the driver. Outside `relaying`, log them."""
-    for handler in reversed(_LOG.handlers):
-        if isinstance(handler, _TaskLog) and handler.details is not None:
-            handler.details.append(details)
-            return
-    details.log()
+    if (log := _relayed_log()) is None or log.details is None:
+        details.log()
+    else:
+        log.details.append(details)
+
+
+def report_rescued(tally: FieldTally) -> bool:
+    """In a task: leave the count of rescued values to the driver. False outside `relaying`, and in a stream."""
+    if (log := _relayed_log()) is None:
+        return False
+    from pyspark import TaskContext  # a client of Spark Connect may lack it
+
+    if (task := TaskContext.get()) is None or task.getLocalProperty("sql.streaming.queryId") is not None:
+        return False
+    log.rescues.append(TaskRescues(task.stageId(), task.partitionId(), tally if tally.rescued_values else None))
+    return True
+
+
+def _relayed_log() -> _TaskLog | None:
+    """The innermost log of the task, if it belongs to `relaying`."""
+    log = next((each for each in reversed(_LOG.handlers) if isinstance(each, _TaskLog)), None)
+    return None if log is None or log.details is None else log
 
 
 @contextmanager

@@ -154,7 +154,7 @@ assert spark.sql("SELECT read_a('<a>7</a>').fields.n").first()[0] == 7
 READ = """
 import pathlib, sys, pytest
 sys.path.append(sys.argv[1])
-from sardonyx.spark import local_session, read
+from sardonyx.spark import field_reader, infer_fields, local_session, read
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox
 from tests.support.storage import mount
 
@@ -171,6 +171,12 @@ assert counted(read("in", FIELDS, **arguments).collect()) == expected("in", **ar
 for path in ("missing", f"{lake}/missing"):
     with pytest.raises(FileNotFoundError, match="missing"):
         read(path, FIELDS, options=options)
+
+pathlib.Path("few.xml").write_text("<orders><order n='1'/><order n='2'/></orders>")
+for path, given in (("few.xml", None), (f"{lake}/few.xml", options)):
+    assert [row._n for row in read(path, options=given).collect()] == [1, 2]
+column = spark.range(2).selectExpr("concat('<order><n>', id, '</n></order>') AS payload")
+assert column.select(field_reader(infer_fields(column))("payload")["fields"]["n"]).collect() == [(0,), (1,)]
 """
 
 SKIPPED = """

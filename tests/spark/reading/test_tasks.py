@@ -313,7 +313,16 @@ def test_a_row_group_of_large_payloads_is_read_in_small_batches(tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"fields": None}, "give fields, subscriptions or both"),
+        ({"fields": None, "streaming": True}, "`sardonyx fields in > fields.yaml`"),
+        (
+            {"fields": None, "streaming": True, "record": "a|b", "xsd": "my a.xsd", "null_values": "N/A"},
+            r"`sardonyx fields '--record=a\|b' --null-value=N/A 'my a.xsd' in > fields.yaml`",
+        ),
+        ({"fields": None, "streaming": True, "path": "s3a://lake/in"}, 'with save_fields="fields.yaml"'),
+        ({"fields": None, "samples": 0}, "samples is 0"),
+        ({"fields": None, "names": "long"}, "names is 'long'"),
+        ({"fields": "a.xsd"}, "write xsd='a.xsd'"),
+        ({"all_strings": True}, "all_strings is for drafting the fields, but fields are given"),
         ({"fields": {"Error": "/a"}}, "choose another error_column"),
         ({"fields": {"result": "/a"}, "subscriptions": []}, "field 'result'"),
         ({"explode": "number"}, "one of the arrays lines"),

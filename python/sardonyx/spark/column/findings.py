@@ -9,15 +9,18 @@ from dataclasses import dataclass
 
 from sardonyx.fields import FieldTally
 from sardonyx.inputs.repair import RepairTally
-from sardonyx.spark.accumulators import report_details
+from sardonyx.spark.accumulators import report_details, report_rescued
+from sardonyx.spark.rescued_totals import REMEDY
 
-__all__ = ["SUMMARY", "Findings"]
+__all__ = ["RESCUED", "SUMMARY", "Findings"]
 
 _LOG = logging.getLogger("sardonyx")
 SUMMARY = {"sardonyx_is_summary": True}
 """Marks a warning that only counts errors, null fields or rescued values, which are visible in the rows."""
+RESCUED = {"sardonyx_counts_rescued": True}
+"""Marks the summary that counts rescued values."""
 _TELLING_PATHS = 3
-"""The driver logs a task's rescued paths unless an earlier task has had the same most frequent paths."""
+"""In a stream, the driver logs a task's rescued paths unless an earlier task has had the same most frequent paths."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +44,7 @@ class Findings:
             _LOG.warning("%s", warning)
         if self.fields and self.fields.details.examples:
             report_details(self.fields.details)
-        if self.fields and (summary := self.fields.rescued_summary()):
+        if self.fields and not report_rescued(self.fields) and (summary := self.fields.rescued_summary(REMEDY)):
             paths = sorted(path for path, _ in self.fields.rescued_paths(_TELLING_PATHS))
-            _LOG.warning("%s (counted%s)", summary, scope, extra={"sardonyx_topic": " ".join(paths), **SUMMARY})
+            marks = {"sardonyx_topic": " ".join(paths), **SUMMARY, **RESCUED}
+            _LOG.warning("%s (counted%s)", summary, scope, extra=marks)

@@ -35,7 +35,16 @@ from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.schemas import REASON
 from sardonyx.subscriptions.restrictions import unapplied
 
-__all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
+__all__ = [
+    "Matcher",
+    "as_column",
+    "as_text",
+    "dead_letter_rows",
+    "match_counts",
+    "matcher",
+    "notification_rows",
+    "with_causes",
+]
 
 _LETTER = {"subscription_id": "string", **{each.name: each.dataType.simpleString() for each in REASON}}
 _OF_FIELD = {"field": "string", "field_value": "string"}
@@ -260,10 +269,12 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
     `subscription_id` is the subscription that failed on the document, and null if the document itself could not be
     processed. If the column has fields, their errors have rows too, with the columns `field` and `field_value`.
     In Declarative Pipelines, these two are always there. `matches` names the column of a `Matcher` or `FieldReader`.
+    A row of `record_rows` that has no payload gives its `error`.
     """
     if unanalysed.may_be_in_flow(documents):
         return unanalysed.dead_letters(documents, quoted(matches), _letters)
     members = _column_type(documents, matches)
+    documents = with_causes(documents, matches)
     error, undecided, of_fields = (
         sf.col(f"{quoted(matches)}.{each}") for each in ("error", "undecided", "field_errors")
     )
@@ -271,6 +282,15 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
         return _each(documents, matches, _letters(error, undecided, None), list(_LETTER))
     letters = _letters(error, undecided if "undecided" in members.names else None, of_fields)
     return _each(documents, matches, letters, [*_LETTER, *_OF_FIELD])
+
+
+def with_causes(documents: DataFrame, matches: str = "matches") -> DataFrame:
+    """The documents, with the `error` of a row of `record_rows` in place of the error that its payload is null."""
+    if not any(column.name == "error" and column.dataType == REASON for column in documents.schema):
+        return documents
+    found = sf.col(quoted(matches))
+    cause = sf.when(found["error"]["kind"] == "missing_payload", sf.col("error"))
+    return documents.withColumn(matches, found.withField("error", sf.coalesce(cause, found["error"])))
 
 
 def _letters(error: Column, undecided: Column | None, field_errors: Column | None) -> Column:

@@ -11,16 +11,16 @@ from functools import partial
 from itertools import takewhile
 from typing import Any
 
-from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql.types import StructType
+from pyspark.sql import SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.notification_ids import FileIds
 from sardonyx.spark.jvm.hadoop import AUTHORITY, HadoopPath, default_file_system, escaped
 from sardonyx.spark.portability import Py4JError, binary_files, is_connect
 from sardonyx.spark.sources.access import direct_storage
-from sardonyx.spark.sources.files import FileSource, Work
-from sardonyx.spark.sources.frames import expansion, over_splits, run_lookups
+from sardonyx.spark.sources.files import FileSource
+from sardonyx.spark.sources.frames import expansion, run_lookups
+from sardonyx.spark.sources.listed import ListedFiles
 from sardonyx.spark.sources.listing import find_splits, located
 from sardonyx.spark.sources.locations import FileNames, Location, locate
 from sardonyx.spark.sources.options import idle_options, listing_options, lossy_warnings, without_marks
@@ -77,13 +77,13 @@ class GivenPaths:
         prefix = "".join(characters[0] for characters in shared)
         return FileIds("" if is_whole else os.path.join(os.getcwd(), ""), prefix)
 
-    def map(self, source: FileSource, work: Work, schema: StructType) -> DataFrame:
-        """`FileSource.map` of the files. Raises `FileNotFoundError`, `SettingsError` and `OSError`."""
+    def listed(self, source: FileSource) -> ListedFiles:
+        """The files, with the source as it must read them. Raises `FileNotFoundError`, `SettingsError`, `OSError`."""
         if (storage := self._storage) is None:
             locations = [locate(path, self._qualified, self._exists) for path in self._paths]
             refuse_tables((location.root for location in locations), self._exists)
             source = replace(source, transport="chunks" if self._has_jvm else "content", options=self._options)
-            return self._map_listed(source, work, schema, locations)
+            return self._listed_by_spark(source, locations)
         lookup = partial(_look_up, storage, self._paths, os.getcwd(), lists=not self._is_listed_by_spark)
         ((locations, splits, warnings),) = run_lookups(self._spark, [lookup])
         for warning in warnings:
@@ -93,12 +93,10 @@ class GivenPaths:
             storage = LocalStorage(tuple(location.root for location in locations if location.root not in files))
         source = replace(source, reader=replace(source.reader, storage=storage, waits=self._streaming))
         if self._is_listed_by_spark:
-            return self._map_listed(source, work, schema, locations)
-        return over_splits(self._spark, splits, source.reader, partial(source.run, work), schema, source.growth)
+            return self._listed_by_spark(source, locations)
+        return ListedFiles(self._spark, source, splits)
 
-    def _map_listed(
-        self, source: FileSource, work: Work, schema: StructType, locations: Sequence[Location]
-    ) -> DataFrame:
+    def _listed_by_spark(self, source: FileSource, locations: Sequence[Location]) -> ListedFiles:
         patterns, options = (
             [place.glob(() if self._has_jvm else place.leading_steps) for place in locations],
             self._options,
@@ -121,7 +119,7 @@ class GivenPaths:
             skipped_files(files)
         if not self._streaming:  # Spark gives the largest files first
             source = replace(source, growth=source.growth * expansion(files.select("path", "length").head(100)))
-        return replace(source, rename=FileNames(locations)).map(without_marks(files), work, schema)
+        return ListedFiles(self._spark, replace(source, rename=FileNames(locations)), without_marks(files))
 
     def _direct_storage(self) -> Storage | None:
         uris = [self._qualified(path) for path in self._paths]

@@ -89,7 +89,8 @@ class SplitReader:
 
     def runs(self, splits: Iterable[Split]) -> Iterator[Run]:
         """The documents of the splits, in their order."""
-        small_files = SmallFiles(self.stream, min(_SMALL_FILE_BYTES, self.reader.limits.document_bytes))
+        most_bytes = min(_SMALL_FILE_BYTES, self.reader.limits.document_bytes)
+        small_files = SmallFiles(self.stream, most_bytes, splits=self.reader.needs_records)
         are_plain = isinstance(self.storage, LocalStorage) and self.reader.keeps_payloads
         for split in splits:
             self._begin(split)

@@ -14,7 +14,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.fields import Fields
-from sardonyx.spark.column.functions import Matcher, match_counts
+from sardonyx.spark.column.functions import Matcher, match_counts, with_causes
 from sardonyx.spark.job_descriptions import described
 from sardonyx.spark.portability import is_connect
 from sardonyx.spark.sources.kafka_frames import FINGERPRINT, STATED
@@ -163,7 +163,7 @@ class CallbackHandler(BatchHandler):
 
     def match(self, batch: MicroBatch) -> DataFrame:
         """The documents with the column `matches`."""
-        return self.column.add_to(batch)
+        return with_causes(self.column.add_to(batch))
 
     def write(self, matched: DataFrame, batch: MicroBatch) -> None:
         """Call the user's writers, and then `on_batch`."""

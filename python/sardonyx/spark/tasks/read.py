@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from sardonyx.inputs.documents import FileReader
 from sardonyx.spark.accumulators import task_log
-from sardonyx.spark.column.findings import SUMMARY
+from sardonyx.spark.column.findings import RESCUED, SUMMARY
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.sources.files import TaskInput
 from sardonyx.spark.tasks.flat_rows import FlatRows
@@ -32,6 +32,8 @@ class ReadTask:
     """The value of `current-dateTime()` outside a stream."""
     warns_in_rows: bool = False
     """Whether the task's warnings become rows, which are all that reaches a client of Spark Connect."""
+    is_drafted: bool = False
+    """Whether the fields come from a sample, so that the count of rescued values is such a warning too."""
 
     def __call__(self, documents: TaskInput) -> Iterator[pa.RecordBatch]:
         """The rows of one task."""
@@ -39,11 +41,15 @@ class ReadTask:
             yield from self._rows(documents)
             return
         with task_log() as log:
-            # Otherwise sound documents would add error rows to every task and micro-batch.
-            log.addFilter(lambda record: SUMMARY.keys().isdisjoint(vars(record)))
+            log.addFilter(self._gives_row)
             yield from self._rows(documents)
         if log.messages:
             yield self.layout.warning_rows(log.messages)
+
+    def _gives_row(self, record: logging.LogRecord) -> bool:
+        """With rows for summaries, sound documents would add error rows to every task and micro-batch."""
+        marks = vars(record).keys()
+        return marks.isdisjoint(SUMMARY) or (self.is_drafted and not marks.isdisjoint(RESCUED))
 
     def _rows(self, documents: TaskInput) -> Iterator[pa.RecordBatch]:
         errors, example = 0, None
