@@ -3,9 +3,11 @@
 import random
 import re
 from itertools import islice
+from statistics import mode
 
 import pyarrow as pa
 import pytest
+from lxml import etree
 
 from sardonyx import read_documents, read_tables
 from tests.support.shared_data import DATA, needs_data
@@ -42,9 +44,9 @@ def meanings(source, **options):
     return found
 
 
-def check_halves(items, seed):
+def check_halves(items):
     """Returns how many names the halves share."""
-    random.Random(seed).shuffle(items)
+    random.Random(0).shuffle(items)
     first, second = meanings(items[::2]), meanings(items[1::2])
     assert {
         name: (first[name], second[name]) for name in first.keys() & second.keys() if first[name] != second[name]
@@ -59,10 +61,11 @@ def cases(corpora):
 @pytest.mark.parametrize("corpus", cases(CORPORA))
 def test_a_name_in_both_halves_of_a_corpus_has_one_path(corpus):
     files = sorted(path for path in (DATA / corpus).rglob("*") if path.is_file())
-    # If only one half has several roots, the halves share no name.
-    assert any(check_halves(files, seed) for seed in range(20))
+    if not check_halves(files):  # only one half has several roots, so its names begin with the root
+        roots = {file: next(etree.iterparse(file, ("start",)))[1].tag for file in files}
+        assert check_halves([file for file in files if roots[file] == mode(roots.values())])
 
 
 @pytest.mark.parametrize("corpus", cases(DUMPS))
 def test_a_name_in_both_halves_of_a_dump_has_one_path(corpus):
-    assert check_halves(list(islice(read_documents(DATA / corpus, record=DUMPS[corpus]), 400)), 0)
+    assert check_halves(list(islice(read_documents(DATA / corpus, record=DUMPS[corpus]), 400)))
