@@ -44,7 +44,9 @@ def source_of(given: Any, reader: FileReader, warn: Warn) -> Source:
     if column is not None:
         return _Documents(_rows(column, pa.nulls(len(column))), warn)
     # An iterator may reuse an item as soon as it is asked for the next. Paths wait, since they may name folders.
-    items = [item if _is_path(item) else payloads._converted_or_letter(item, reader.limits) for item in given]
+    items: list[Any] = [
+        item if _is_path(item) else payloads._converted_or_letter(item, reader.limits) for item in given
+    ]
     if _are_paths(items):
         return Source(items, warn)
     converted = (payloads._converted_or_letter(item, reader.limits) for item in items)
