@@ -41,10 +41,11 @@ def test_three_rules_give_the_alarms_of_lxml(site, tmp_path, monkeypatch):
         user.ok("POST", "/upload", files=[("files", file) for file in sample_files(books).items()])
         new = "/alerts/new?stream=ubl&kind="
         Form(user, new + "filter").save(("$Amount", "above", LARGE), name="large")
-        Form(user, new + "total").save(summand="$Amount", key="$Supplier", threshold=LIMIT, window=30, name="total")
+        total = {"summand": "$Amount", "key": "$Supplier", "threshold": LIMIT, "window": 30}
+        Form(user, new + "total").save(**total, name="total", replay="")
         equal_fields = {"direction": "-", "key": "$Number", "reply_key": "$Payment reference"}
-        Form(user, new + "absence").save(**equal_fields, window=1, unit="h", name="unpaid")
-        for name in ("large", "total"):  # samples do not count
+        Form(user, new + "absence").save(**equal_fields, window=1, unit="h", name="unpaid", replay="")
+        for name in ("large", "total"):  # declined samples do not count
             assert "has been received yet" in Form(user, f"/subscriptions/{name}").text("main")
         for document in books.published:
             site.client.portal.call(week.clock.move, timedelta(seconds=1))
@@ -63,6 +64,8 @@ def make_rules(operator, files):
         browser.wait_for(sentence, "#sentence")
         operator.fill(address=f"{name}@example.org", name=name)
         operator.look(f"form-{name}")
+        for box in browser.driver.find_elements("id", "replay"):  # the expected alarms leave out the samples
+            box.click()
         browser.find("button[value=save]").click()
         browser.wait_for(sentence, ".query-text")
 

@@ -155,7 +155,7 @@ def test_transformations_show_what_they_make_and_joins_where_to_try_them(browser
     assert browser.put("/v1/subscriptions/joined", json=join).status_code == 201
     page = browser.get("/try?subscription=joined")
     assert page.status_code == 200
-    assert "A join needs several documents" in page.text
+    assert "This alert judges several documents together" in page.text
     assert browser.get("/subscriptions/joined").status_code == 200
 
 

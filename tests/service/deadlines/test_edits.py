@@ -98,8 +98,8 @@ def test_the_console_and_the_api_keep_open_deadlines(site, tenant):
     assert "no longer join" not in str(user.subscribe("watch", longer, language="xscl")["warnings"])
 
     assert 'name="replay"' in user.ask("GET", "/try?language=xscl").text
-    save(RULE, "empty", changes="")
-    save(RULE, "form", changes="", replay="yes")
+    save(RULE, "empty", changes="", replay="")
+    save(RULE, "form", changes="")
     user.ok("PUT", "/v1/subscriptions/api?replay=true", {"query": RULE, "language": "xscl"})
     assert list(map(open_deadlines, ("watch", "empty", "form", "api"))) == [3, 0, 3, 3]
     warnings = user.subscribe("watch", "/order", stream="shop")["warnings"]
