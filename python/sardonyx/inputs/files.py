@@ -250,6 +250,8 @@ def with_hints(letter: DeadLetter, reader: FileReader) -> DeadLetter:
     # A conversion splits such files itself, so this is the row of a table.
     if reader.record is None and not reader.needs_records and SEVERAL_DOCUMENTS in message:
         message += ", which --record '*' reads from a file"
+    if message.startswith("not a document: there is no payload") and reader.needs_records:
+        message += "; if another column holds the documents, name it with --payload"
     is_split = reader.record is not None or reader.needs_records
     is_record = is_split and re.search(r"[#@]\d+$", letter.document_id or "")
     if is_record and letter.line is not None and letter.subscription_id is None:
