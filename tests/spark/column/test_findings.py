@@ -22,7 +22,7 @@ def test_equal_counts_of_repairs_are_a_repeat_only_for_the_same_document(documen
         with relaying(Mock(add=relayed.extend), "column"):
             Findings(tally).log()
     caplog.clear()
-    _DriverLog().extend(relayed)
+    _DriverLog(context=None).extend(relayed)
     assert len(caplog.messages) == lines
 
 
@@ -42,7 +42,7 @@ def test_only_the_driver_logs_lost_details(caplog):
         with relaying(Mock(add=relayed.extend), "column"):
             findings.log()
     assert caplog.messages == []
-    _DriverLog().extend(pickle.loads(pickle.dumps(relayed)))
+    _DriverLog(context=None).extend(pickle.loads(pickle.dumps(relayed)))
     assert [caplog.text.count(phrase) for phrase in ("'a' has its", "'b' has its", "varying order")] == [1, 1, 1]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import itertools
 import os
 import threading
@@ -16,7 +17,9 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.spark import (
     PipelineSettings,
     dead_letter_rows,
+    field_reader,
     match_counts,
+    match_each_batch,
     matcher,
     read_results,
     record_rows,
@@ -122,6 +125,24 @@ def test_the_path_of_a_row_names_its_member(spark, tmp_path):
     assert rows.columns == ["path", "length", "record", "payload", "error"]
     found = [(row.path.removeprefix(f"file:{tmp_path}/in/"), row.record, row.payload) for row in rows.collect()]
     assert found == [("two.zip!/a.xml", 0, SHIP), ("two.zip!/in/b.xml", 0, SHIP)]
+
+
+def test_the_dead_letter_of_a_row_names_its_cause(spark, tmp_path):
+    drop(tmp_path / "in", "a.xml.gz", gzip.compress(b"<all><a/></all>")[:12])
+    cause = [("source", "the gzip data is truncated")]
+    rows = record_rows(files(spark, tmp_path / "in"), "a")
+    for column in (matcher([("a", "/a")])("payload", document_id="path"), field_reader({"a": "/a"})("payload")):
+        assert dead_letter_rows(rows.select("*", column.alias("matches"))).select("kind", "message").collect() == cause
+
+    def write(matched, _batch_id):
+        written.extend(matched.select("matches.error.kind", "matches.error.message").collect())
+
+    written, schema = [], "path string, modificationTime timestamp, length long, content binary"
+    (queries := tmp_path / "queries.txt").write_text("/a")
+    stream = spark.readStream.load(str(tmp_path / "in"), "binaryFile", schema, maxFileAge="36500d")
+    each = match_each_batch(str(queries), tmp_path / "state", write, payload="payload", document_id="path")
+    each.attach(record_rows(stream.select("path"), "a")).trigger(availableNow=True).start().awaitTermination()
+    assert written == cause
 
 
 def _children(pid: int) -> list[int]:

@@ -17,7 +17,7 @@ from pyspark.sql import functions as sf
 
 from sardonyx import Fields, read_tables
 from sardonyx.errors import SettingsError
-from sardonyx.spark import dead_letter_rows, field_reader, infer_fields, matcher, read, record_rows
+from sardonyx.spark import field_reader, infer_fields, read
 from tests.spark.spark_support import configured, wait_until
 from tests.support.business_tables import FORMATS
 from tests.support.storage import mount
@@ -152,11 +152,3 @@ def test_the_run_counts_the_values_that_the_sample_lacked(spark, tmp_path, monke
     monkeypatch.setattr("sardonyx.spark.reading.is_connect", lambda _: True)
     warnings = read(tmp_path, samples=1).where("error.kind = 'warning'").select("error.message").collect()
     assert sum(int(row.message.split()[0]) for row in warnings) == 7
-
-
-def test_the_dead_letter_of_a_record_names_its_cause(spark, tmp_path):
-    (tmp_path / "a.xml.gz").write_bytes(gzip.compress(b"<all><a/></all>")[:12])
-    records = record_rows(spark.read.format("binaryFile").load(str(tmp_path)).select("path"), "a")
-    for column in (matcher([("a", "/a")])("payload", document_id="path"), field_reader({"a": "/a"})("payload")):
-        letters = dead_letter_rows(records.select("*", column.alias("matches"))).select("kind", "message")
-        assert letters.collect() == [("source", "the gzip data is truncated")]
