@@ -174,7 +174,7 @@ for path in ("missing", f"{lake}/missing"):
 
 pathlib.Path("few.xml").write_text("<orders><order n='1'/><order n='2'/></orders>")
 for path, given in (("few.xml", None), (f"{lake}/few.xml", options)):
-    assert [row._n for row in read(path, options=given).collect()] == [1, 2]
+    assert [row.order___n for row in read(path, options=given).collect()] == [1, 2]
 column = spark.range(2).selectExpr("concat('<order><n>', id, '</n></order>') AS payload")
 assert column.select(field_reader(infer_fields(column))("payload")["fields"]["n"]).collect() == [(0,), (1,)]
 """
