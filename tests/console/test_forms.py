@@ -153,9 +153,9 @@ def test_transformations_show_what_they_make_and_joins_where_to_try_them(browser
     assert "&lt;found&gt;5&lt;/found&gt;" in said
     join = {"query": "//order->o[sku->a] JOIN{a = b, 1 h} //ship->s[sku->b]", "language": "xscl"}
     assert browser.put("/v1/subscriptions/joined", json=join).status_code == 201
-    page = browser.get("/try?subscription=joined")
+    page = browser.get("/try?subscription=joined&document=0")
     assert page.status_code == 200
-    assert "This alert judges several documents together" in page.text
+    assert "A join needs several documents" in page.text
     assert browser.get("/subscriptions/joined").status_code == 200
 
 
