@@ -27,7 +27,7 @@ from benchmarks.spark_column_job import KEEP_JIT_THREADS, cpu_seconds
 from sardonyx import Broker
 from sardonyx.spark import PipelineSettings, local_session, prepare, read, run_pipeline
 
-__all__ = ["checksum", "discard", "orders_by_sardonyx", "orders_by_spark", "run"]
+__all__ = ["checksum", "compared", "discard", "orders_by_sardonyx", "orders_by_spark", "run"]
 
 _HEAD = list(HEADER)[:4]
 _LINE_FIELDS = {name: FIELDS[name] for name in (*_HEAD, "line")}
@@ -67,7 +67,7 @@ def _alerts(_spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
     expected = sorted((f"d{row['document']}", row["subscription_id"], None) for row in matches)
     assert sorted(ours().select("document_id", "subscription_id", "error").collect()) == expected != []
     ways = {"read": lambda: discard(ours()), "match_batch": lambda: broker.match_batch(payloads, threads=1)}
-    yield from _compared("100,000 filters on alerts in Parquet", len(payloads), ways, 2.3, at_least=False)
+    yield from compared("100,000 filters on alerts in Parquet", len(payloads), ways, 2.3, at_least=False)
 
 
 def _small_files(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
@@ -83,7 +83,7 @@ def _small_files(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figu
 
     assert checksum(theirs()) == checksum(ours())
     ways = {"Spark's XML reader": lambda: discard(theirs()), "read": lambda: discard(ours())}
-    yield from _compared("small files to lines", len(invoices), ways, 10)
+    yield from compared("small files to lines", len(invoices), ways, 10)
 
 
 def _dump(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
@@ -93,7 +93,7 @@ def _dump(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
         "Spark's XML reader": lambda: discard(orders_by_spark(spark, path)),
         "read": lambda: discard(orders_by_sardonyx(path)),
     }
-    yield from _compared("a dump to four columns", count, ways, 3)
+    yield from compared("a dump to four columns", count, ways, 3)
 
 
 def _parquet_table(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
@@ -113,7 +113,7 @@ def _parquet_table(spark: SparkSession, folder: Path, scale: int) -> Iterator[Fi
     theirs()
     ours()
     assert checksum(spark.read.parquet(f"{folder}/theirs")) == checksum(spark.read.parquet(f"{sink}/documents"))
-    yield from _compared("invoices to a Parquet table of lines", count, {"from_xml": theirs, "run": ours}, 6)
+    yield from compared("invoices to a Parquet table of lines", count, {"from_xml": theirs, "run": ours}, 6)
 
 
 def orders_by_spark(spark: SparkSession, dump: Path) -> DataFrame:
@@ -151,7 +151,7 @@ def _saved(folder: Path, payloads: pa.Array) -> str:
     return path
 
 
-def _compared(
+def compared(
     job: str, documents: int, ways: dict[str, Callable[[], object]], bar: float, *, at_least: bool = True
 ) -> Iterator[Figure]:
     """The times of two ways and their ratio, in five rounds after one that warms up."""

@@ -55,7 +55,7 @@ def remaining_fault(payload: bytes | str, limits: LimitValues) -> DocumentError 
     "'&agr;'"
     """
     try:
-        _repaired(payload, limits)
+        _repaired(payload, limits)  # type: ignore[type-var]
     except DocumentError as error:
         return error
     return None

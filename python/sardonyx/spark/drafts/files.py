@@ -45,7 +45,7 @@ _LOG = logging.getLogger("sardonyx")
 class _HeadReader(FileReader):
     """Gives the start of each file, or of each member of an archive, as its document."""
 
-    def _unsplit(self, member: Member, *_: object) -> Iterator[Item]:  # type: ignore[override]
+    def _unsplit(self, member: Member, *_: object) -> Iterator[Item]:
         yield Item(member.suffix, None, member.content.peek(_HEAD_BYTES))
 
 
