@@ -2,6 +2,7 @@
 
 import re
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlsplit
 
 import pytest
 from lxml import html
@@ -9,6 +10,7 @@ from sqlalchemy.exc import OperationalError
 
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console import alerts, submissions
+from tests.service.channels.conftest import mailbox as mailbox
 from tests.service.documents.conftest import invoice
 from tests.service.tenants.conftest import site as site
 from tests.service.tenants.visitor import Visitor, text_of
@@ -83,6 +85,15 @@ def test_signing_in_twice_makes_one_session(site):
     sign_in()
     cookie, visitor.cookie = visitor.cookie, ""
     assert (sign_in().url.path, visitor.cookie, len(key_names(operator))) == ("/", cookie, before + 1)
+
+
+def test_a_recipient_can_confirm_twice(site, mailbox):
+    operator = site.start(channels={"mail": {"url": mailbox.url(), "confirm_all": True}})
+    operator.ok("PUT", "/v1/endpoints/ana", {"channel": "mail", "recipient": "ana@example.org"})
+    reader, link = Visitor(site), urlsplit(mailbox.link("confirm")).path
+    (form,) = html.fromstring(reader.get(link).text).forms
+    assert [reader.post(link, **form.fields).status_code for _ in range(2)] == [200, 200]
+    assert (reader.post(link).status_code, operator.get("/v1/endpoints/ana")["confirmation"]) == (404, "confirmed")
 
 
 def test_every_posted_form_has_a_ticket(site):
