@@ -17,9 +17,11 @@ from tests.service.pipelines.services import KEY, Services, streams
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize(("is_lost", "record", "replays"), [(True, "b", 1), (False, "b", 0), (True, None, 0)])
+@pytest.mark.parametrize(
+    ("is_lost", "options", "replays"), [(True, {"record": "b"}, 1), (False, {"record": "b"}, 0), (True, {}, 0)]
+)
 def test_only_a_repeat_under_other_settings_is_reported(
-    spark, store_database, tmp_path, monkeypatch, is_lost, record, replays
+    spark, store_database, tmp_path, monkeypatch, is_lost, options, replays
 ):
     # Spark tells its Python workers the folders of the block manager.
     folders = spark.sparkContext.parallelize([0], 1).map(lambda _: os.environ["SPARK_LOCAL_DIRS"]).first().split(",")
@@ -28,7 +30,7 @@ def test_only_a_repeat_under_other_settings_is_reported(
         return {file for folder in folders for file in Path(folder).rglob("shuffle_*")}
 
     def run_after_a_restart(task, rows, run_on=RowTask.run_on):
-        services.restart(streams=streams(record=record))
+        services.restart(streams=streams(**options))
         return run_on(task, rows)
 
     earlier_files = shuffle_files()
