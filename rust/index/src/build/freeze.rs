@@ -510,9 +510,8 @@ impl SegmentBuilder {
             bytes.extend_from_slice(self.ids.bytes_of(*number));
             offsets.push(bytes.len() as u32);
         }
-        // Every row has a subscription or an entry, so equal counts mean exactly one for each row.
-        if starts[row_count as usize] != row_count {
-            writer.add(Section::RowSubscriptions, starts);
+        if let Some(first_shared_row) = starts.windows(2).position(|bounds| bounds[1] - bounds[0] > 1) {
+            writer.add(Section::RowSubscriptions, starts.split_off(first_shared_row));
         }
         writer.add(Section::IdSlots, hash_slots(&bytes, &offsets));
         writer.add(Section::IdBytes, bytes);

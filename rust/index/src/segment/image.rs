@@ -64,7 +64,8 @@ sections! {
     Columns,
     /// The minimum and maximum of each block of each column (f32, `zones.rs`).
     Zones,
-    /// The first subscription or entry of each row (u32). Empty if each row has exactly one.
+    /// The first subscription or entry of each row (u32). The leading rows that have exactly one are left out, so the
+    /// first value is also the number of its row.
     RowSubscriptions,
     /// The subscription of each entry (u32, `alternatives.rs`).
     EntryOrigins,

@@ -361,6 +361,7 @@ impl Segment {
     #[inline(always)]
     pub fn view(&self) -> SegmentView<'_> {
         let facts: &[u64] = self.image.section(Section::Facts);
+        let row_subscriptions: &[u32] = self.image.section(Section::RowSubscriptions);
         SegmentView {
             strings: self.strings(),
             records: self.image.section(Section::Signatures),
@@ -368,7 +369,8 @@ impl Segment {
             columns: self.image.section(Section::Columns),
             zones: self.image.section(Section::Zones),
             tables: &self.tables,
-            row_subscriptions: self.image.section(Section::RowSubscriptions),
+            row_subscriptions,
+            first_shared_row: row_subscriptions.first().copied().unwrap_or(u32::MAX),
             longest_string: facts[0] as usize,
             written_signatures: facts[2] as u32,
         }
@@ -406,8 +408,10 @@ pub struct SegmentView<'a> {
     columns: &'a [u64],
     zones: &'a [f32],
     pub(crate) tables: &'a TableCache,
-    /// Empty if row numbers and subscription numbers coincide.
+    /// The first subscription of each row, from `first_shared_row` on.
     row_subscriptions: &'a [u32],
+    /// Up to this row, row numbers and subscription numbers coincide.
+    first_shared_row: u32,
     longest_string: usize,
     written_signatures: u32,
 }
@@ -458,18 +462,21 @@ impl<'a> SegmentView<'a> {
 
     #[inline]
     pub(crate) fn subscriptions_of_rows(&self, rows: Range<u32>) -> Range<u32> {
-        if self.row_subscriptions.is_empty() {
+        if rows.end <= self.first_shared_row {
             return rows;
         }
-        self.row_subscriptions[rows.start as usize]..self.row_subscriptions[rows.end as usize]
+        let first_of = |row: u32| {
+            row.checked_sub(self.first_shared_row).map_or(row, |position| self.row_subscriptions[position as usize])
+        };
+        first_of(rows.start)..first_of(rows.end)
     }
 
     #[inline]
     pub fn row_of(&self, subscription: u32) -> u32 {
-        if self.row_subscriptions.is_empty() {
+        if subscription <= self.first_shared_row {
             return subscription;
         }
-        (self.row_subscriptions.partition_point(|start| *start <= subscription) - 1) as u32
+        self.first_shared_row + (self.row_subscriptions.partition_point(|start| *start <= subscription) - 1) as u32
     }
 
     /// The number of signatures that hold written filters. The signatures of alternatives have higher numbers.
