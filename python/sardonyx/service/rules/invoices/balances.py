@@ -1,0 +1,316 @@
+"""`settle`: the one function that decides what is owed on an invoice."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date, datetime
+from decimal import Decimal
+
+from sardonyx.service.rules.invoices.bookings import Booked, distinct
+from sardonyx.service.rules.invoices.debts import Debt, Terms, debts_of
+from sardonyx.service.rules.invoices.facts import Booking, Claim, Fact, Money, Name, Remittance, reaches
+from sardonyx.service.rules.invoices.mentions import mentions
+from sardonyx.service.rules.invoices.outcome import Balance, Payment
+
+__all__ = ["settle"]
+
+_RETURN_DAYS = 10
+"""Banks return a payment within about a week. A later return with its id may belong to another payment."""
+
+
+def settle(facts: Iterable[Fact], terms: Terms) -> list[Balance]:
+    """The balance of each debt, oldest first. The order of the facts does not matter. Raises `LimitError`.
+
+    The bookings are applied by their days, and the payments of a day before its returns.
+    """
+    facts = list(facts)
+    debts = debts_of((fact for fact in facts if isinstance(fact, Claim)), terms)
+    bookings = distinct(fact for fact in facts if isinstance(fact, Booking))
+    names = {name for debt in debts for name in debt.names}
+    books = _Books(debts, mentions(names, (text for booked in bookings for text in booked.booking.remittances)))
+    for booked in sorted(bookings, key=_order):
+        if booked.booking.is_return:
+            books.take_back(booked)
+        else:
+            books.pay(booked)
+    return books.balances()
+
+
+def _day(booking: Booking) -> date:
+    return booking.day or booking.time.date()
+
+
+def _order(booked: Booked) -> tuple[date, bool, datetime, int, int]:
+    booking = booked.booking
+    return _day(booking), booking.is_return, booking.time, min(booked.messages), booking.position
+
+
+@dataclass(eq=False, slots=True)
+class _Account:
+    """The money that a debt has received."""
+
+    debt: Debt
+    least: Decimal
+    paid: Decimal = Decimal()
+    received: dict[_Transfer, Decimal] = field(default_factory=dict)
+    returns: list[Payment] = field(default_factory=list)
+
+    def __lt__(self, other: _Account) -> bool:
+        return self.debt < other.debt
+
+    @property
+    def needed(self) -> Decimal:
+        """The amount that would settle it, with the discount."""
+        return self.least - self.paid
+
+    @property
+    def owed(self) -> Decimal:
+        """The amount that would settle it, without the discount."""
+        return self.debt.balance - self.paid
+
+    @property
+    def supplier(self) -> str:
+        return self.debt.latest.suppliers[-1]
+
+
+@dataclass(eq=False, slots=True)
+class _Transfer:
+    """A payment, or a part of it with its own amount."""
+
+    booked: Booked
+    currency: str
+    left: Decimal
+    names: Sequence[Name]
+    excluded: frozenset[_Account] = frozenset()
+    """The debts that have a part of their own in the payment."""
+    suppliers: dict[Name, str] = field(default_factory=dict)
+    """Several suppliers may use a number, but a transfer pays only one of them under that number."""
+    spent_on: list[_Account] = field(default_factory=list)
+    uncovered: tuple[_Account, ...] = ()
+    """The open debts that it names, if they are several and it cannot cover them."""
+
+
+class _Books:
+    """Spends payments on debts, and takes returned payments back."""
+
+    def __init__(self, debts: Sequence[Debt], mentioned: Mapping[Remittance, Sequence[Name]]) -> None:
+        self._accounts = [_Account(debt, debt.least) for debt in debts]
+        self._mentioned = mentioned
+        self._by_name = defaultdict[Name, list[_Account]](list)
+        for account in self._accounts:
+            for name in account.debt.names:
+                self._by_name[name].append(account)
+        self._reached: dict[tuple[Name, str, tuple[str, ...]], list[_Account]] = {}
+        self._unspent = defaultdict[Name, dict[_Transfer, None]](dict)
+        """The transfers with money left, by each name that they mention."""
+        self._standing: dict[Booking, list[_Transfer]] = {}
+        """The payments that have not come back."""
+        self._payments = defaultdict[Name | str, list[Booking]](list)
+        """By each name that they mention, and by the payer's id."""
+
+    def pay(self, booked: Booked) -> None:
+        """Spend a payment. Its parts come first, and their amounts are not spent again on the rest."""
+        booking = booked.booking
+        names = list(self._mentioned.get(booking.remittance, ()))
+        transfers = []
+        with_part = set[_Account]()
+        for money, remittance in booking.parts:
+            own_names = self._mentioned.get(remittance, ())
+            if named := self._named(booking, own_names, money.currency):
+                transfers.append(_Transfer(booked, money.currency, money.amount, own_names))
+                with_part.update(named)
+            else:  # the transaction may state its amount in the invoice's currency
+                names += own_names
+        for amount, currency in booking.amounts:
+            if self._named(booking, names, currency) - with_part:
+                rest = amount - sum(part.left for part in transfers if part.currency == currency)
+                transfers.append(_Transfer(booked, currency, max(rest, Decimal()), names, frozenset(with_part)))
+                break
+        self._standing[booking] = transfers
+        for key in {booking.payer_id, *(name for transfer in transfers for name in transfer.names)} - {""}:
+            self._payments[key].append(booking)
+        for transfer in transfers:
+            self._spend_all([transfer])
+
+    def take_back(self, booked: Booked) -> None:
+        """Undo the payment that a return belongs to. Other money for the reopened debts is then spent on them."""
+        if (payment := self._returned_payment(booked.booking)) is None:
+            return
+        reopened = []
+        for transfer in self._standing.pop(payment):
+            transfer.left = Decimal()
+            self._note_left(transfer)
+            for account in transfer.spent_on:
+                amount = account.received.pop(transfer)
+                account.paid -= amount
+                account.returns.append(Payment.of(booked, Money(amount, transfer.currency)))
+                reopened.append(account)
+        self._spend_all(self._unspent_for(reopened))
+
+    def balances(self) -> list[Balance]:
+        shared = defaultdict[_Account, list[Payment]](list)
+        for transfer in dict.fromkeys(transfer for transfers in self._standing.values() for transfer in transfers):
+            for account in transfer.uncovered:
+                shared[account].append(Payment.of(transfer.booked, Money(transfer.left, transfer.currency)))
+        return [self._balance(account, shared[account]) for account in self._accounts]
+
+    @staticmethod
+    def _balance(account: _Account, shared: Sequence[Payment]) -> Balance:
+        debt = account.debt
+        latest = debt.latest
+        currency = latest.currency
+        received = account.received.items()
+        return Balance(
+            documents=tuple(version.document for version in debt.versions),
+            number=latest.number,
+            currency=currency,
+            start=debt.start,
+            deadline=debt.deadline,
+            owed=None if latest.amount is None else account.owed if account.needed > 0 else Decimal(),
+            is_selected=latest.is_selected or (not debt.balance and any(it.is_selected for it in debt.versions)),
+            credits=tuple(debt.credits),
+            payments=tuple(Payment.of(transfer.booked, Money(amount, currency)) for transfer, amount in received),
+            returns=tuple(account.returns),
+            shared=tuple(shared),
+        )
+
+    def _named(self, booking: Booking, names: Iterable[Name], currency: str) -> set[_Account]:
+        return {account for name in names for account in self._with_name(booking, name, currency)}
+
+    def _with_name(self, booking: Booking, name: Name, currency: str) -> list[_Account]:
+        """The debts with a name that a booking can be for, oldest first."""
+        key = (name, currency, booking.payee_accounts)
+        if key not in self._reached:
+            self._reached[key] = [
+                account
+                for account in self._by_name[name]
+                if account.debt.latest.currency == currency and reaches(booking.payee_accounts, account.debt.accounts)
+            ]
+        reached = self._reached[key]
+        last_start = booking.time + reached[0].debt.terms.earlier if reached else booking.time
+        return [account for account in reached if account.debt.start <= last_start]
+
+    def _next_debts(self, transfer: _Transfer) -> dict[Name, _Account]:
+        """The open debt for which each name of a transfer stands, which is the oldest if several share the name.
+
+        A shared reference stands for nothing if the transfer also has the number of one of those debts.
+        """
+        groups = {}
+        for name in transfer.names:
+            named = self._with_name(transfer.booked.booking, name, transfer.currency)
+            if group := [
+                account
+                for account in named
+                if account.paid < account.least and account not in transfer.excluded
+                if transfer.suppliers.get(name, account.supplier) == account.supplier
+            ]:
+                groups[name] = group
+        votes = Counter(supplier for group in groups.values() for supplier in {account.supplier for account in group})
+
+        def rank(account: _Account) -> tuple[int, bool]:
+            return -votes[account.supplier], not account.needed <= transfer.left <= account.owed
+
+        for name, group in groups.items():
+            supplier = min(group, key=rank).supplier if len(votes) > 1 else group[0].supplier
+            groups[name] = [account for account in group if account.supplier == supplier]
+        sets = {frozenset(group) for group in groups.values()}
+        return {
+            name: group[0]
+            for name, group in groups.items()
+            if len(group) == 1 or not any(other < set(group) for other in sets)
+        }
+
+    def _spend_all(self, transfers: list[_Transfer]) -> None:
+        """Spend transfers. A debt that is settled may leave another transfer enough for its remaining debts."""
+        while transfers:
+            transfers += self._unspent_for(self._spend(transfers.pop(0)), only_uncovered=True)
+
+    def _spend(self, transfer: _Transfer) -> list[_Account]:
+        """Spend what is left of a transfer, and return the debts that have received money."""
+        settled: list[_Account] = []
+        debts = self._next_debts(transfer) if transfer.left else {}
+        while debts and transfer.left >= sum(account.needed for account in set(debts.values())):
+            transfer.suppliers |= {name: account.supplier for name, account in debts.items()}
+            for account in sorted(set(debts.values())):
+                _give(transfer, account, account.needed)
+                settled.append(account)
+            debts = self._next_debts(transfer) if transfer.left else {}
+        for account in settled:  # a discount that the payer has not taken is not for the next invoice
+            _give(transfer, account, account.owed)
+        still_open = tuple(sorted(set(debts.values()))) if transfer.left else ()
+        transfer.uncovered = still_open if len(still_open) > 1 else ()
+        self._note_left(transfer)
+        sharing = self._unspent_for(transfer.uncovered[:1]) if transfer.uncovered else [transfer]
+        sharing = [other for other in sharing if other.uncovered == transfer.uncovered]
+        if transfer.uncovered and sum(it.left for it in sharing) < sum(account.needed for account in still_open):
+            return settled
+        for other in sharing:  # an instalment, or several transfers that name the same debts and cover them together
+            for account in still_open:
+                _give(other, account, account.needed)
+            other.uncovered = ()
+        for other in sharing:
+            for account in still_open:
+                _give(other, account, account.owed)
+            self._note_left(other)
+        return [*settled, *still_open]
+
+    def _note_left(self, transfer: _Transfer) -> None:
+        for name in transfer.names:
+            if transfer.left:
+                self._unspent[name][transfer] = None
+            else:
+                self._unspent[name].pop(transfer, None)
+
+    def _unspent_for(self, accounts: Iterable[_Account], *, only_uncovered: bool = False) -> list[_Transfer]:
+        """The transfers with money left that name any of some debts, in the order of their bookings."""
+        names = sorted({name for account in accounts for name in account.debt.names})
+        found = dict.fromkeys(transfer for name in names for transfer in self._unspent[name])
+        wanted = (transfer for transfer in found if transfer.uncovered or not only_uncovered)
+        return sorted(wanted, key=lambda transfer: _order(transfer.booked))
+
+    def _returned_payment(self, back: Booking) -> Booking | None:
+        """The payment that a return undoes. Of equal payments, such as those of a standing order, it is the latest.
+
+        A return soon repeats the payer's id and the amount of its payment, or it names one of the payment's invoices.
+        Banks deduct fees from a return, so half of the amount is then enough.
+        """
+        same_id = (
+            payment
+            for payment in reversed(self._payments[back.payer_id])
+            if payment in self._standing and (_day(back) - _day(payment)).days <= _RETURN_DAYS
+            if set(payment.amounts) & set(back.amounts)
+        )
+        names = {name for remittance in back.remittances for name in self._mentioned.get(remittance, ())}
+        named = {account for money in _amounts(back) for account in self._named(back, names, money.currency)}
+        all_names = sorted({name for account in named for name in account.debt.names})
+        differences = {}
+        for payment in {payment for name in all_names for payment in self._payments[name]} & self._standing.keys():
+            transfers = self._standing[payment]
+            if any(named & self._named(payment, transfer.names, transfer.currency) for transfer in transfers):
+                pairs = [(a, b) for a in _amounts(payment) for b in _amounts(back) if a.currency == b.currency]
+                if close := [abs(paid.amount - came.amount) for paid, came in pairs if 2 * came.amount >= paid.amount]:
+                    differences[payment] = min(close)
+        same_ids = list(same_id)
+        if both := [payment for payment in same_ids if payment in differences]:
+            return both[0]
+        latest_first = sorted(differences, key=lambda payment: _order(self._standing[payment][0].booked), reverse=True)
+        return min(latest_first, key=differences.__getitem__, default=next(iter(same_ids), None))
+
+
+def _amounts(booking: Booking) -> Sequence[Money]:
+    """In a batch, a transaction may state amounts only in its parts."""
+    totals = defaultdict[str, Decimal](Decimal)
+    for part in booking.parts:
+        totals[part.money.currency] += part.money.amount
+    return booking.amounts or [Money(amount, currency) for currency, amount in totals.items()]
+
+
+def _give(transfer: _Transfer, account: _Account, wanted: Decimal) -> None:
+    if (amount := min(wanted, transfer.left)) > 0:
+        if transfer not in account.received:
+            transfer.spent_on.append(account)
+        account.received[transfer] = account.received.get(transfer, Decimal()) + amount
+        account.paid += amount
+        transfer.left -= amount

@@ -1,0 +1,322 @@
+"""`LedgerKeeper`: keeps the ledgers of all rules for missing payments current, and fires their deadlines."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Any
+
+from sardonyx.errors import InvalidFieldError, SardonyxError
+from sardonyx.model import Subscription
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.changes import Definition, existing
+from sardonyx.service.joins import OpenDeadlines, Pending, SourceProgress
+from sardonyx.service.rules.invoices.ledger import Ledger
+from sardonyx.service.rules.invoices.opening import former_second_alerts, opening
+from sardonyx.service.rules.invoices.preview import preview
+from sardonyx.service.rules.invoices.reports import report
+from sardonyx.service.rules.queries import payment_rule_in
+from sardonyx.service.rules.rule import Rule
+from sardonyx.service.tenants.throttle import ThrottledError
+from sardonyx.store import tables
+from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.db.fence import DisplacedError
+from sardonyx.store.details import Outage
+from sardonyx.store.joins import uptime
+from sardonyx.store.records import Backtest, StoredSubscription
+from sardonyx.store.scope import Scope
+from sardonyx.store.service.following import SettledEnd, counted_documents
+from sardonyx.store.service.ledgers import balances, heads
+from sardonyx.store.service.ledgers.heads import Head, SavedRule
+from sardonyx.store.status import Status
+
+__all__ = ["LedgerKeeper"]
+
+_PAGE_SECONDS = 1.0
+"""How long a page or a request waits for its ledgers to catch up."""
+
+
+class LedgerKeeper:
+    """Implements `wiring.Ledgers`. Its methods block, and are thread-safe.
+
+    A deadline fires once its ledger has read all documents that had arrived by then. It also waits for the sources of
+    the rule's streams, and after downtime for the retries of publishers.
+    """
+
+    def __init__(self, operator: Account) -> None:
+        self._operator = operator
+        self._store = operator.store
+        self._stages = operator.stages
+        self._refreshing = threading.RLock()
+        self._ledgers: dict[int, Ledger] = {}
+        self._rules: dict[int, SavedRule] = {}
+        """Also those that cannot run."""
+        self._version: int | None = None
+        self._postponed = False
+        """Whether a rule could not be loaded because its tenant had no CPU time."""
+        self._settling = threading.Lock()
+        self._end = SettledEnd(self._store, tables.document)
+        self._mark: tuple[datetime, int] | None = None
+        """A moment, and the newest document then, while that document is not settled."""
+        self._settled: tuple[datetime | None, int] = (None, 0)
+        """A moment and a number up to which all documents are committed, including those that had arrived by then."""
+        self._downtime: Outage | None = None
+        self._retried_at: datetime | None = None
+        """When the wait for the retries of publishers ends; None before `start`."""
+
+    def start(self) -> None:
+        """Note the downtime, and take over the rules that ran as joins. Call it before the joins start."""
+        now = self._stages.clock.now()
+        since = min(uptime.load(self._store).running_at or now, now)
+        self._downtime = Outage("down", since, now)
+        self._retried_at = now + min(now - since, timedelta(seconds=self._stages.settings.publisher_retry_seconds))
+        self._version = None
+        self._refresh()
+
+    # Rules
+
+    def opening(
+        self, scope: Scope, known: StoredSubscription | None, rule: Subscription, replay: bool | None, with_samples: bool
+    ) -> Callable[[Any], None] | None:
+        """See `wiring.Ledgers`."""
+        account = self._operator.account_of(scope.stored(rule.subscription_id))
+        if rule.language == "xscl" or (found := payment_rule_in(account, rule)) is None:
+            return None
+        name = account.scope.shown(scope.stored(rule.subscription_id))
+        return opening(account, known and account.subscription(name), name, found, replay, with_samples)
+
+    def backtest(self, scope: Scope, draft: Subscription, documents: int, *, with_samples: bool) -> Backtest | None:
+        """See `wiring.Ledgers`."""
+        account = Account(self._stages, self._stages.tenants.owner_of(scope.prefix), scope)
+        rule = None if draft.language == "xscl" else payment_rule_in(account, draft)
+        return None if rule is None else preview(account, rule, documents, with_samples=with_samples)
+
+    def _refresh(self) -> None:
+        """Follow the changes of subscriptions and tenants."""
+        with self._refreshing:
+            version = self._stages.publishing.population.index.version
+            owner_of = self._stages.tenants.owner_of
+            outdated = {
+                number
+                for number, ledger in self._ledgers.items()
+                if ledger.account.owner is not owner_of(ledger.saved.subscription_id)
+            }
+            if version == self._version and not outdated and not self._postponed:
+                return
+            with self._store.reading() as connection:
+                rules = {rule.number: rule for rule in heads.saved_rules(connection, self._version or 0, self._rules)}
+                stored = heads.heads(connection)
+            self._postponed = False
+            ledgers = {}
+            for number, saved in rules.items():
+                ledger = self._ledgers.get(number)
+                if ledger is not None and ledger.saved == saved and number not in outdated:
+                    ledger.follow(stored.get(number))
+                elif (ledger := self._load(saved, stored.get(number))) is None:
+                    continue
+                ledgers[number] = ledger
+            for number in stored.keys() - rules.keys():
+                with self._store.writing() as connection:
+                    heads.delete(connection, number, version)
+            self._ledgers = ledgers
+            self._rules = rules
+            self._version = version
+
+    def _load(self, saved: SavedRule, head: Head | None) -> Ledger | None:
+        """The ledger of a rule; None if it is no rule, or cannot run, which its owner is told."""
+        account = self._operator.account_of(saved.subscription_id)
+        name = account.scope.shown(saved.subscription_id)
+        reporter = self._stages.publishing.conditions.about(saved.subscription_id)
+        known = account.subscription(name)
+        if known is None or (rule := payment_rule_in(account, known.subscription)) is None:
+            return None
+        try:
+            if known.subscription.language == "xscl":
+                return self._replace_join(account, known, rule)
+            readable = account.scope.streams
+            for stream in filter(None, (side.stream for side in rule.selections)):
+                if readable is not None and stream not in readable:
+                    raise InvalidFieldError(f"you may not read the stream {stream!r}")  # noqa: TRY301
+            for second in former_second_alerts(account, name):
+                account.unregister(second.subscription.subscription_id)
+            if head is None:  # it was imported, or another program has registered it
+                begin = opening(account, None, name, rule, None, with_samples=False)
+                with self._store.writing() as connection:
+                    begin(connection)
+                    head = heads.head_of(connection, saved.number)
+            reporter.end("subscription-warning", cause="ledger")
+            return None if head is None else Ledger(account, saved, known, rule, head)
+        except ThrottledError:
+            self._postponed = True
+        except DisplacedError:
+            raise
+        except SardonyxError as error:
+            text = f"It keeps no balances of invoices: {error}"
+            reporter.begin("subscription-warning", text, cause="ledger", after=timedelta())
+        return None
+
+    def _replace_join(self, account: Account, join: StoredSubscription, rule: Rule) -> Ledger | None:
+        """Save a rule again that an earlier release has written as a join. A suspended rule waits for its resumption."""
+        name = join.subscription.subscription_id
+        if self._retried_at is None or not (join.is_active or join.paused):
+            return None
+
+        def rewritten(known: StoredSubscription | None) -> Definition | Status:
+            known = existing(known, name)
+            if known.subscription != join.subscription:
+                return Status()
+            return Definition(rule.subscription(account, name), known.wishes, known.delay, Status())
+
+        account.edit(name, rewritten)
+        with self._store.reading() as connection:
+            saved = heads.saved_rules(connection, 2**62, [join.number])
+            head = heads.head_of(connection, join.number)
+        return self._load(saved[0], head) if saved and head else None
+
+    # Documents and deadlines
+
+    def _settle(self) -> tuple[datetime | None, int]:
+        """Update `_settled`. On PostgreSQL, a document may commit after documents with greater numbers."""
+        with self._settling:
+            if self._mark is None:
+                now = self._stages.clock.now()
+                with self._store.reading() as connection:
+                    self._mark = (now, heads.newest_published(connection))
+            moment, number = self._settled
+            if number < self._mark[1]:
+                number = self._end.advance(number or counted_documents(self._store))
+            if number >= self._mark[1]:
+                moment = self._mark[0]
+                self._mark = None
+            self._settled = (moment, number)
+            return self._settled
+
+    def step(self) -> bool:
+        """See `wiring.Ledgers`. An error of one ledger is raised after the other ledgers have had their turns."""
+        self._refresh()
+        if not self._ledgers:
+            return False
+        moment, up_to = self._settle()
+        has_more = False
+        errors = []
+        for ledger in self._ledgers.values():
+            try:
+                with _charged(ledger.account), ledger.lock:
+                    has_more |= ledger.advance(up_to) or self._fire(ledger, moment)
+            except ThrottledError:
+                continue
+            except SardonyxError as error:
+                errors.append(error)
+        if errors and not has_more:
+            raise errors[0]
+        return has_more
+
+    def _fire(self, ledger: Ledger, moment: datetime | None) -> bool:
+        due = ledger.next_deadline
+        if self._retried_at is None or moment is None or due is None or not ledger.known.is_active:
+            return False
+        moment -= self._stages.settings.broker.joins.grace
+        if due > moment:
+            return False
+        sources = self._sources(ledger)
+        moment = min([moment, *(outage.since for outage in self._holds(ledger))])
+        moment = min([moment, *filter(None, (source.read_up_to for source in sources))])
+        if due > moment or any(source.read_up_to is None and source.outage is None for source in sources):
+            return False
+        self._stages.publishing.check_room()
+        count = report(ledger, moment, [_shown(ledger, source.loss) for source in sources if source.loss is not None])
+        self._stages.metrics.notified(count)
+        return count > 0
+
+    def _sources(self, ledger: Ledger) -> list[SourceProgress]:
+        scope = ledger.account.scope
+        streams = {side.stream for side in ledger.rule.selections}
+        readable = scope.streams if None in streams else streams
+        return [
+            source
+            for source in self._stages.supervisor.progress([scope.prefix])
+            if source.stream is None or readable is None or source.stream in readable
+        ]
+
+    def _holds(self, ledger: Ledger) -> list[Outage]:
+        """The outages in which a payment may have been sent that has not arrived yet."""
+        holds = [_shown(ledger, source.outage) for source in self._sources(ledger) if source.outage and source.holds]
+        if self._downtime and self._retried_at and self._stages.clock.now() < self._retried_at:
+            holds.append(self._downtime)
+        return holds
+
+    def tidy(self) -> None:
+        """See `wiring.Ledgers`."""
+        for ledger in self._ledgers.values():
+            after: int | None = -1
+            while after is not None and not ledger.is_rebuilding:
+                with ledger.lock:
+                    after = ledger.tidy(after, self._stages.clock.now())
+
+    # For pages
+
+    def current(self, scope: Scope) -> list[Ledger]:
+        """The ledgers of the owner of a scope, after they have had a moment to read the newest documents."""
+        until = time.monotonic() + _PAGE_SECONDS
+        with suppress(SardonyxError, OSError, *DATABASE_ERRORS):  # the background job reports these
+            self._refresh()
+            up_to = self._settle()[1] if (own := self._own(scope)) else 0
+            for ledger in own:
+                while not ledger.has_read(up_to) and (seconds := until - time.monotonic()) > 0:
+                    with ledger.account.metered():
+                        if ledger.lock.acquire(timeout=seconds):
+                            try:
+                                ledger.advance(up_to)
+                            finally:
+                                ledger.lock.release()
+        return self._own(scope)
+
+    def _own(self, scope: Scope) -> list[Ledger]:
+        return [ledger for ledger in self._ledgers.values() if ledger.account.scope.prefix == scope.prefix]
+
+    def open_deadlines(self, scope: Scope, subscription_id: str | None, limit: int) -> OpenDeadlines | None:
+        """See `wiring.Ledgers`."""
+        stored_id = None if subscription_id is None else scope.stored(subscription_id)
+        self.current(scope if stored_id is None else self._stages.tenants.owner_of(stored_id).scope)
+        ledgers = {
+            number: ledger
+            for number, ledger in self._ledgers.items()
+            if ledger.known.is_active and scope.has(name := ledger.saved.subscription_id) and stored_id in (None, name)
+        }
+        if not ledgers:
+            return None
+        with self._store.reading() as connection:
+            counts = balances.count_pending(connection, ledgers)
+            firsts = {number: balances.next_deadline(connection, number) for number in counts}
+            pending = balances.pending(connection, next(iter(ledgers)), limit) if stored_id and limit else ()
+        now = self._stages.clock.now()
+        overdue = (ledgers[number] for number, first in firsts.items() if first is not None and first <= now)
+        return OpenDeadlines(
+            sum(counts.values()),
+            min(filter(None, firsts.values()), default=None),
+            tuple(dict.fromkeys(outage for ledger in overdue for outage in self._holds(ledger))),
+            tuple(Pending((name,), due) for name, due in pending),
+            {ledger.saved.subscription_id: counts.get(number, 0) for number, ledger in ledgers.items()},
+            is_rebuilding=any(ledger.is_rebuilding for ledger in ledgers.values()),
+        )
+
+
+def _shown(ledger: Ledger, outage: Outage) -> Outage:
+    """Tenants do not see the names of sources."""
+    return outage if ledger.account.tenant_id is None else replace(outage, source=None)
+
+
+@contextmanager
+def _charged(account: Account) -> Iterator[None]:
+    """As `Account.metered`, but without waiting for the tenant's requests, which would hold up all ledgers."""
+    if account.throttle is not None:
+        account.throttle.require_cpu()
+    started = time.thread_time()
+    try:
+        yield
+    finally:
+        account.owner.charge(time.thread_time() - started)

@@ -1,0 +1,108 @@
+"""Begins the ledger of a rule: decides which stored invoices it watches, and takes over from a former join.
+
+Every ledger reads all stored documents, since an earlier payment may be for a new invoice, and a new payment for an
+earlier invoice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from typing import Any
+
+from sardonyx.model import Subscription, from_microseconds
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.joins import MOST_LISTED
+from sardonyx.service.rules.invoices.reading import terms_of
+from sardonyx.service.rules.rule import Rule
+from sardonyx.service.summaries.rule_comments import comment_in
+from sardonyx.store import completeness
+from sardonyx.store.documents import is_storable
+from sardonyx.store.joins import included_samples, join_rebuilds, reported_requests
+from sardonyx.store.records import StoredSubscription
+from sardonyx.store.service.activity import unique_numbers
+from sardonyx.store.service.ledgers import balances, heads
+from sardonyx.store.service.ledgers.balances import State
+from sardonyx.store.service.ledgers.heads import Head
+
+__all__ = ["former_second_alerts", "opening"]
+
+_FORMER_SUFFIXES = ("~second-alert", "~third-alert", "~fourth-alert")
+"""The ids of the alerts that accompanied a rule for missing payments while it was a join."""
+
+
+def opening(
+    account: Account, known: StoredSubscription | None, name: str, rule: Rule, replay: bool | None, with_samples: bool
+) -> Callable[[Any], None]:
+    """The function that begins a rule's ledger in the transaction that saves the rule. It blocks.
+
+    `known` is the subscription that the rule replaces. `replay` and `with_samples` are as in `Account.register`. A rule
+    that has a ledger keeps it, and `replay=True` adds the stored documents to it.
+    """
+    assert rule.replies
+    stored_id = account.scope.stored(name)
+    now = account.clock.now()
+    bank_streams = account.scope.streams if rule.replies.stream is None else [rule.replies.stream]
+    unseen_before = max(completeness.complete_since(account.store, bank_streams).values(), default=None)
+    is_join = known is not None and known.subscription.language == "xscl"
+    inherited = _inherited(account, known, rule, unseen_before) if known is not None and is_join else None
+
+    def begin(connection: Any) -> None:
+        if (number := heads.number_of(connection, stored_id)) is None:  # the rule was refused
+            return
+        if (head := heads.head_of(connection, number)) is None and inherited is not None:
+            heads.create(connection, head := inherited[0])
+            balances.write(connection, number, inherited[1])
+        elif head is None:
+            first = heads.newest_document(connection) + 1
+            included_at = None if replay is False else now
+            heads.create(connection, Head(number, 0, 0, first, included_at=included_at, unseen_before=unseen_before))
+        if replay and head is not None:
+            heads.read_again(connection, [number], included_at=head.included_at or now)
+        if replay and with_samples:
+            included_samples.include(connection, account.scope, stored_id, [side.stream for side in rule.selections])
+
+    return begin
+
+
+def _inherited(
+    account: Account, join: StoredSubscription, rule: Rule, unseen_before: datetime | None
+) -> tuple[Head, list[State]]:
+    """The ledger that continues a join, and the invoices that the join has reported or still awaits payments for.
+
+    The ledger watches all invoices that the join has watched, including those that the join took for paid. Only if
+    retention has deleted their possible payments does the join's word count.
+    """
+    name = join.subscription.subscription_id
+    terms = terms_of(account, rule)
+    saved_at = min(alert.changed_at for alert in (join, *former_second_alerts(account, name)))
+    awaited = _awaited(account, join.subscription, rule)
+    with account.store.reading() as connection:
+        began = join_rebuilds.beginning(connection, account.scope.stored(name)) or saved_at
+        last = heads.newest_document(connection)
+        reported = reported_requests.all_of(connection, join.number)
+        samples = {sample.number for sample in included_samples.of_join(connection, join.number)}
+        has_included = began == from_microseconds(0)
+        first = heads.first_document_since(connection, saved_at - terms.window if has_included else began)
+        first = min([first, *(reported - samples)])
+        if unseen_before is not None:
+            first = max(first, heads.first_document_since(connection, unseen_before + terms.earlier))
+    # The state of a paused join cannot be asked.
+    included_at = join.suspended_at if has_included or unseen_before else None
+    head = Head(join.number, first_document=first, included_at=included_at, unseen_before=unseen_before)
+    watched = sorted({*awaited, *reported, *samples})
+    return head, [State(number, True, reported_return=last if number in reported else None) for number in watched]
+
+
+def _awaited(account: Account, join: Subscription, rule: Rule) -> set[int]:
+    """The numbers of the published invoices for which a running join has an open deadline."""
+    deadlines = account.pending(join.subscription_id, MOST_LISTED)
+    ids = [name for pending in (deadlines.pending if deadlines else ()) for name in pending.documents[:1]]
+    streams = ["", *account.stored_streams()] if rule.documents.stream is None else [rule.documents.stream]
+    return set(unique_numbers(account, streams, list(filter(is_storable, ids)))) if ids else set()
+
+
+def former_second_alerts(account: Account, name: str) -> list[StoredSubscription]:
+    """The alerts for returns and shared references that were saved with a rule. Its ledger replaces them."""
+    found = (account.subscription(name + suffix) for suffix in _FORMER_SUFFIXES)
+    return [known for known in found if known is not None and comment_in(known.subscription.query) is not None]
