@@ -60,20 +60,26 @@ class Record(Settings, frozen=True):
 class Payable(Settings, frozen=True):
     """Where an invoice says how it is to be paid. The paths are XPath 1.0, and start below the root element."""
 
-    references: XPaths = Field(min_length=1, description="What a payment may name. Messages show the first one.")
+    references: XPaths = Field(min_length=1, description="What a payment may name.")
     amount: str = Field(description="The label of the field with the amount due, which must have a `unit`.")
     accounts: XPaths = Field(min_length=1, description="The accounts to which it may be paid.")
     ambiguous: str = Field(
-        "", description="The label of the field with all references. Invoices that share one are reported."
+        "", description="The label of the field with all references. A total for each reference ignores their case."
     )
     payment_references: XPaths = Field(
         (), description="Those of `references` that are compared with a payment's `creditor_references`."
     )
-    payment_reference_field: str = Field(
-        "",
-        description="The label of the field with the payment reference. Invoices are reported if theirs differ only "
-        "in punctuation and leading zeros.",
+    type: str = Field(
+        "", description="The document type that includes invoices and credit notes; by default the type of the rule."
     )
+    credit_note_type: str = Field("", description="The document type of credit notes.")
+    credited: XPaths = Field((), description="The numbers of the invoices that a credit note refers to.")
+    number: str = Field("", description="The label of the field with its number; by default the first reference.")
+    suppliers: tuple[str, ...] = Field(
+        (), description="The labels of the fields that identify the supplier. One equal field is enough."
+    )
+    issued: str = Field("", description="The label of the field with the date of issue, which orders its versions.")
+    due: str = Field("", description="The label of the field with the due date.")
 
 
 class PaymentParts(Settings, frozen=True):
@@ -93,6 +99,9 @@ class Payments(Settings, frozen=True):
     day: str = Field(description="The day of booking, as a path that leads down from an entry.")
     transaction: str = Field(description="The step that selects a transaction.")
     payer_id: str = Field(description="The payer's id of a payment, which its return repeats. It must lead downwards.")
+    reference: str = Field("", description="The bank's reference of the transaction.")
+    entry_reference: str = Field("", description="The bank's reference of its entry.")
+    entry_amount: str = Field("", description="The amount of its entry, which identifies that entry with its reference.")
     booked: str = Field(description="The test that it is final.")
     outgoing: str = Field(description="The test that money leaves the account.")
     incoming: str = Field(description="The test that money enters the account.")

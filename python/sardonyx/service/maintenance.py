@@ -96,6 +96,7 @@ class Maintenance:
             every(2, "reporting conditions", self.report_conditions, longest_pause=10),
             every(5, "matching delayed subscriptions", self.match_waiting),
             every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
+            every(1, "firing deadlines", self.keep_ledgers, longest_pause=5),
             every(1, "rebuilding joins", self.rebuild_joins),
             every(1, "checking the lock", keep_claim),
             every(15, "retrying confirmation requests", retry_confirmations),
@@ -132,6 +133,11 @@ class Maintenance:
         """Make the notifications of joins that are due because time has passed."""
         if not self._stages.is_displaced:
             await self._joins.pass_time(partial(asyncio.get_running_loop().call_soon_threadsafe, self._log.look))
+
+    async def keep_ledgers(self) -> None:
+        """Let the rules for missing payments read the new documents, and report the invoices that are due."""
+        while not self._stages.is_displaced and await asyncio.to_thread(self._stages.ledgers.step):
+            self._log.look()
 
     async def rebuild_joins(self) -> None:
         """Rebuild the state of edited joins, as far as their tenants' CPU time allows."""
@@ -201,6 +207,7 @@ class Maintenance:
         await self._count_matches(can_wait=False)
         await self.watch()
         await asyncio.to_thread(self._publishing.save)
+        await asyncio.to_thread(self._stages.ledgers.tidy)
         self._stages.tenants.strikes.expire()
 
     async def make_room(self) -> None:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import ChainMap, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Any, Protocol
 
+from sardonyx.model import Subscription
 from sardonyx.publishing.clocks import with_clocks
 from sardonyx.publishing.remarks import Remarks
 from sardonyx.publishing.settings import StreamRules
@@ -22,6 +24,7 @@ from sardonyx.service.delivery.reader_links import LinkSigner
 from sardonyx.service.delivery.stops import Stops
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.intake.stage import PublishingStage
+from sardonyx.service.joins import OpenDeadlines
 from sardonyx.service.metrics import Metrics
 from sardonyx.service.settings import STORE_FILE, ServiceSettings
 from sardonyx.service.sources.added import AddedFeeds
@@ -32,13 +35,34 @@ from sardonyx.store import feeds, suspension
 from sardonyx.store.columns import has_notified
 from sardonyx.store.reading import search
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.records import Published
-from sardonyx.store.scope import EVERYTHING
+from sardonyx.store.records import Backtest, Published, StoredSubscription
+from sardonyx.store.scope import EVERYTHING, Scope
 from sardonyx.store.service.delivery.claim import Claim
 from sardonyx.store.service.delivery.lock import ServiceLock
 from sardonyx.store.service.maintenance.opening import open_store
 
-__all__ = ["Stages"]
+__all__ = ["Ledgers", "Stages"]
+
+
+class Ledgers(Protocol):
+    """The ledgers of the rules for missing payments, which are built on the accounts. The methods block."""
+
+    def opening(
+        self, scope: Scope, known: StoredSubscription | None, rule: Subscription, replay: bool | None, with_samples: bool
+    ) -> Callable[[Any], None] | None:
+        """The function that begins a rule's ledger in the transaction that saves it; None for other subscriptions."""
+
+    def backtest(self, scope: Scope, draft: Subscription, documents: int, *, with_samples: bool) -> Backtest | None:
+        """As `Account.backtest`; None for other drafts."""
+
+    def open_deadlines(self, scope: Scope, subscription_id: str | None, limit: int) -> OpenDeadlines | None:
+        """The deadlines of one running rule, or of all in a scope; None if there is no such rule."""
+
+    def step(self) -> bool:
+        """Let each ledger read some documents, or report some invoices. Returns whether more may remain."""
+
+    def tidy(self) -> None:
+        """Delete the facts that no stored document needs."""
 
 
 class Stages:
@@ -46,6 +70,9 @@ class Stages:
 
     The stages work with stored ids, and check no rights.
     """
+
+    ledgers: Ledgers
+    """`Service` sets it."""
 
     def __init__(self, settings: ServiceSettings, clock: Clock, lock: ServiceLock | None) -> None:
         """Open the store, or make it; with its `lock`, claim it before anything is loaded. Raises `SettingsError`."""

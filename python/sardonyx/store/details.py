@@ -12,11 +12,12 @@ from pydantic import TypeAdapter
 from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter, Notification, join_fields
 
-__all__ = ["Details", "Outage", "OutageCause", "plain_details"]
+__all__ = ["Details", "Outage", "OutageCause", "Unpaid", "UnpaidReason", "plain_details"]
 
 OutageCause = Literal[
     "down", "failing", "paused", "backlog", "bypassed", "refused", "rebuilt", "lost", "overtaken", "unpublished"
 ]
+UnpaidReason = Literal["no_payment", "partly_paid", "returned", "shared_transfer", "unreadable_amount"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +73,18 @@ class Outage:
 
 
 @dataclass(frozen=True, slots=True)
+class Unpaid:
+    """What is owed on an invoice that a rule for missing payments has reported."""
+
+    owed: str | None
+    """An exact decimal; None if the invoice's amount cannot be read."""
+    currency: str
+    reason: UnpaidReason
+    message: str
+    """The same, for people."""
+
+
+@dataclass(frozen=True, slots=True)
 class Details:
     """What happened, for an absence, a total, or a `NEXT` pair that has waited for the watermark."""
 
@@ -99,7 +112,8 @@ class Details:
     """Whether this is an ordinary match whose document was joined before its partner. Readers get such a match as if
     the documents had come in order."""
     caveat: str | None = None
-    """A plain sentence that people read in place of the uncertainty, if that only says that a payment rule is new."""
+    """A plain sentence that people read in place of the uncertainty, if earlier payments were not seen."""
+    unpaid: Unpaid | None = None
 
     @property
     def is_uncertain(self) -> bool:

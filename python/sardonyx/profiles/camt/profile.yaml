@@ -112,6 +112,9 @@ payments:
   day: camt:BookgDt/*
   transaction: "*[self::camt:TxDtls or self::camt:Ntry[not(camt:NtryDtls/camt:TxDtls)]]"
   payer_id: camt:Refs/camt:EndToEndId[. != 'NOTPROVIDED']
+  reference: camt:Refs/camt:AcctSvcrRef[. != 'NOTPROVIDED' and . != 'NONREF']
+  entry_reference: ancestor-or-self::camt:Ntry/camt:AcctSvcrRef[. != 'NOTPROVIDED' and . != 'NONREF']
+  entry_amount: ancestor-or-self::camt:Ntry/camt:Amt
   booked: ancestor-or-self::camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'])]
   outgoing: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'DBIT'
   incoming: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'CRDT'

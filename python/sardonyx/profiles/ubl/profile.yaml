@@ -157,7 +157,13 @@ payable:
   amount: Amount
   ambiguous: Reference
   payment_references: [cac:PaymentMeans/cbc:PaymentID, "*/*/ram:PaymentReference"]
-  payment_reference_field: Payment reference
+  type: invoice or credit note
+  credit_note_type: credit note
+  credited: [cac:BillingReference/cac:InvoiceDocumentReference/cbc:ID, "*/*/ram:InvoiceReferencedDocument/ram:IssuerAssignedID"]
+  number: Number
+  suppliers: [Supplier's VAT number, Supplier]
+  issued: Issued
+  due: Due
   accounts:
     - cac:PaymentMeans/cac:PayeeFinancialAccount/cbc:ID
     - "*/*/*/ram:PayeePartyCreditorFinancialAccount/*[self::ram:IBANID or self::ram:ProprietaryID]"

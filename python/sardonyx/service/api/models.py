@@ -18,6 +18,7 @@ from sardonyx.service.delivery.timed import outage_fields
 from sardonyx.service.joins import OpenDeadlines
 from sardonyx.store import Delivery
 from sardonyx.store.details import OutageCause
+from sardonyx.store.details import UnpaidReason
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.status import Status
 
@@ -311,6 +312,15 @@ class StoryNotificationState(Model):
     payload: str | None = Field(default=None, description="The document as text, if it has at most 20,000 bytes.")
 
 
+class UnpaidState(Model):
+    """What is owed on a reported invoice."""
+
+    owed: str | None = Field(description="The amount, as an exact decimal; null if the invoice states none.")
+    currency: str = Field(description="The invoice's currency.")
+    reason: UnpaidReason = Field(description="Why the invoice is open.")
+    message: str = Field(description="The same, for people.")
+
+
 class NotificationState(StoryNotificationState):
     """A notification, as endpoints and event streams receive it. The fields from `kind` on are for joins over time."""
 
@@ -323,6 +333,7 @@ class NotificationState(StoryNotificationState):
         default=None, description="The key of a total with the default result, by variable."
     )
     total: str | None = Field(default=None, description="That total, as an exact decimal.")
+    unpaid: UnpaidState | None = Field(default=None, description="Set by a rule for missing payments.")
     uncertainty: str | None = Field(
         default=None,
         description="Why it may be false, besides `outages`: `unread_input` if a document was unread, late or "

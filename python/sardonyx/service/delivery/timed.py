@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
 from sardonyx.inputs.shown_urls import shown_url
@@ -44,7 +44,7 @@ def heading_for_request(details: Details, headline: str) -> str | None:
 
 
 def _is_doubtful(details: Details) -> bool:
-    """Whether people are told that a notification is uncertain. A rule that is merely new is no reason."""
+    """Whether people are told that a notification is uncertain. A payment rule that is merely new is no reason."""
     return bool(details.outages) if details.caveat else details.is_uncertain
 
 
@@ -65,17 +65,19 @@ def doubts(details: Details | None) -> list[str]:
 
 
 def lines(details: Details | None) -> list[str]:
-    """When it was due, and the doubts."""
+    """What is owed, when it was due, and the doubts."""
     if details is None or details.due is None:
         return doubts(details)
     label = "The deadline was" if details.kind == "absence" else "It was reached at"
-    return [f"{label} {details.due:%Y-%m-%d %H:%M:%S} UTC.", *doubts(details)]
+    owed = [] if details.unpaid is None else [details.unpaid.message]
+    return [*owed, f"{label} {details.due:%Y-%m-%d %H:%M:%S} UTC.", *doubts(details)]
 
 
 def fields_of(details: Details) -> dict[str, Any]:
     """What a notification's JSON has in addition."""
     said = join_fields(details)
     said |= {name: getattr(details, name) for name in ("summary", "window_seconds", "key", "total")}
+    said["unpaid"] = details.unpaid and asdict(details.unpaid)
     said["outages"] = list(map(outage_fields, details.outages)) or None
     return {name: value for name, value in said.items() if value is not None}
 

@@ -46,8 +46,6 @@ class Coverage:
     """Whether the profile's paths have changed since the rule was saved."""
     can_settle: bool = False
     """Whether the rule for missing payments could replace it."""
-    misses_structured_forms: bool = False
-    """Whether it is a rule for missing payments that a new one would improve on."""
     narrow_places: list[str] = field(default_factory=list)
     """Where the rule looks, for each selection that could have a record but has none."""
 
@@ -62,7 +60,6 @@ def coverage_of(account: Account, known: StoredSubscription) -> Coverage | None:
     with suppress(SardonyxError):  # the page must open for a throttled tenant too, and its backtest says why
         coverage.is_outdated = rule.query.split() != without_stated_start(known.subscription.query).split()
         coverage.can_settle = can_settle(widened(account, rule))
-        coverage.misses_structured_forms = replace(rule, ignores_structured_forms=False).payments != rule.payments
         coverage.gaps = gaps_of(account, rule, with_samples=False) if known.is_active else []
     return coverage
 
@@ -187,8 +184,7 @@ def _gap_queries(rule: Rule, selection: Selection) -> Iterator[tuple[str, str]]:
 def _needed_values(rule: Rule, selection: Selection, conditions: Sequence[Condition]) -> dict[str, _Value]:
     """By path, a selection's key and summand, and the numbers and dates that some of its conditions compare."""
     summand = rule.summand if selection is rule.documents and rule.aggregate != "count" else ""
-    # A document without the key has no spelling that could be missed.
-    operands = {} if rule.counts_spellings else {selection.key: "text"}
+    operands = {selection.key: "text"}
     for path, test, _ in conditions:
         named = selection.named(path)
         if (operand := TESTS[test].operand) and {operand, named.type if named else "text"} != {"text"}:

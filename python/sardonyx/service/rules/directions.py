@@ -7,23 +7,19 @@ from collections.abc import Iterator
 from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import is_new, make_streams
-from sardonyx.service.rules.queries import rule_of
+from sardonyx.service.rules.invoices.views import ledgers_of
 from sardonyx.service.rules.rule import Rule
 from sardonyx.store.records import StoredSubscription
-from sardonyx.store.service import activity
 from sardonyx.wording import numbered
 
 __all__ = ["make_separate_stream", "opposite_rule", "payment_rules", "require_one_direction", "separate_stream"]
 
-_MOST_ALERTS = 100
 _SUFFIXES = {"outgoing": "received", "incoming": "sent"}
 
 
 def payment_rules(account: Account) -> Iterator[tuple[StoredSubscription, Rule]]:
-    """The rules for missing payments among the account's oldest absences, paused ones too. It blocks."""
-    for known in filter(None, map(account.subscription, activity.possible_absences(account, _MOST_ALERTS))):
-        if (rule := rule_of(account, known)) is not None and rule.kind == "absence" and rule.direction:
-            yield known, rule
+    """The account's own rules for missing payments, paused ones too. It blocks."""
+    return ((ledger.known, ledger.rule) for ledger in ledgers_of(account))
 
 
 def opposite_rule(account: Account, rule: Rule, own_id: str = "") -> StoredSubscription | None:
@@ -31,7 +27,7 @@ def opposite_rule(account: Account, rule: Rule, own_id: str = "") -> StoredSubsc
 
     If both rules have conditions on their invoices, the user is trusted to have separated the invoices by these.
     """
-    if rule.kind != "absence" or not rule.direction:
+    if not rule.awaits_payments:
         return None
     for known, other in payment_rules(account):
         streams = {rule.documents.stream or None, other.documents.stream or None}

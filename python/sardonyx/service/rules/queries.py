@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
+from sardonyx.model import Namespaces, Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.rules.rule import (
     AGGREGATES,
@@ -29,7 +30,7 @@ from sardonyx.service.summaries.rule_comments import RuleComment, SelectionComme
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["MOST_CONDITIONS", "rule_in", "rule_of", "without_stated_start"]
+__all__ = ["MOST_CONDITIONS", "payment_rule_in", "rule_in", "rule_of", "without_stated_start"]
 
 MOST_CONDITIONS = 10
 """Of one selection."""
@@ -62,12 +63,22 @@ def rule_of(account: Account, known: StoredSubscription) -> Rule | None:
     if prefix_in(stored.subscription_id) or stored.ignore_namespaces or "" in (stored.namespaces or {}):
         return None
     comment = comment_in(stored.query)
-    rule = rule_in(stored.query, stored.stream) if comment is None else _commented(account, comment, stored.stream)
-    if rule is None or rule.language != stored.language:
+    rule = rule_in(stored.query, stored.stream) if comment is None else _commented(account, comment, stored)
+    if rule is None or (rule.language != stored.language and not rule.awaits_payments):
         return None
     is_once = Formats.of(account.profile(rule.stream)).is_article_key(known.once_per)
-    namespaces = {prefix: uri for prefix, uri in (stored.namespaces or {}).items() if (prefix, uri) != (ANY, "*")}
-    return replace(rule, namespaces=namespaces, area=known.area, is_once=is_once)
+    return replace(rule, namespaces=_own_namespaces(stored), area=known.area, is_once=is_once)
+
+
+def payment_rule_in(account: Account, subscription: Subscription) -> Rule | None:
+    """The rule for missing payments that a subscription is; None for any other subscription."""
+    comment = comment_in(subscription.query)
+    rule = _commented(account, comment, subscription) if comment is not None and comment.direction else None
+    return replace(rule, namespaces=_own_namespaces(subscription)) if rule and rule.awaits_payments else None
+
+
+def _own_namespaces(subscription: Subscription) -> Namespaces:
+    return {prefix: uri for prefix, uri in (subscription.namespaces or {}).items() if (prefix, uri) != (ANY, "*")}
 
 
 def rule_in(query: str, stream: str | None = None) -> Rule | None:
@@ -95,17 +106,14 @@ def without_stated_start(query: str) -> str:
     return _STATED_START.sub("", query)
 
 
-def _commented(account: Account, comment: RuleComment, stream: str | None) -> Rule | None:
+def _commented(account: Account, comment: RuleComment, stored: Subscription) -> Rule | None:
     """The rule of a comment; None if it uses a term that the form or the profile does not have."""
+    is_ledger = comment.kind == "absence" and stored.language != "xscl"
+    stream = None if is_ledger else stored.stream  # the comment of a ledger's rule names all streams itself
     documents = _commented_selection(account, comment.documents, stream)
     replies = None if comment.replies is None else _commented_selection(account, comment.replies, stream)
-    rule = Rule(
-        documents=documents,
-        replies=replies,
-        ignores_structured_forms=bool(comment.direction and replies) and not comment.reads_structured_forms,
-        summand="" if comment.counts_spellings else comment.summand,
-        **comment.model_dump(exclude={"documents", "replies", "summand", "total_unit", "reads_structured_forms"}),
-    )
+    terms = comment.model_dump(exclude={"documents", "replies", "total_unit"})
+    rule = Rule(documents=documents, replies=replies, **terms)
     choices = (
         rule.unit in UNITS,
         rule.aggregate in AGGREGATES,
@@ -113,10 +121,15 @@ def _commented(account: Account, comment: RuleComment, stream: str | None) -> Ru
         rule.notation in NOTATIONS,
         (rule.kind == "absence") == (replies is not None),
         not rule.direction or rule.payments is not None,
-        re.fullmatch(f"({_NUMBER})?", rule.discount),
-        not rule.counts_spellings or (rule.finds_repeats and documents.named(documents.key)),
+        not rule.awaits_payments or _has_valid_terms(rule),
     )
     return rule if all(choices) and all(_is_valid(rule, selection) for selection in rule.selections) else None
+
+
+def _has_valid_terms(rule: Rule) -> bool:
+    """No query checks the numbers of a rule for missing payments."""
+    numbers = (rule.window, rule.earlier or "0", rule.discount or "0")
+    return all(re.fullmatch(r"[0-9]+(\.[0-9]+)?", number) for number in numbers) and float(numbers[-1]) < 100
 
 
 def _commented_selection(account: Account, comment: SelectionComment, stream: str | None) -> Selection:

@@ -36,7 +36,7 @@ from sardonyx.store.reading import history
 from sardonyx.store.records import StoredDocument, StoredSubscription
 from sardonyx.subscriptions import tabular
 
-__all__ = ["Allowance", "ReplySearch", "Result"]
+__all__ = ["Allowance", "ReplySearch"]
 
 _START_US = 10**15
 _END_US = 2**59
@@ -59,16 +59,6 @@ class Allowance:
         return self.cpu_seconds < 0 or self.payload_bytes < 0
 
 
-class Result(NamedTuple):
-    """A result of `ReplySearch.results`, with the numbers of its documents."""
-
-    query: str
-    request: int | None
-    """None for a query that reads only replies."""
-    reply: int
-    text: str
-
-
 class ReplySearch:
     """The search for one join. It blocks, and is not thread-safe. Raises `SubscriptionError`."""
 
@@ -76,7 +66,6 @@ class ReplySearch:
         join = known.subscription
         self._settings = account.stages.joins.status.settings_of(account.scope.prefix) or account.owner.budget()
         self._account = account
-        self._subscription = join
         self._name = join.subscription_id
         self._index = alone(account, join, self._settings).index
         outline = outline_of(self._index, self._name)
@@ -158,44 +147,6 @@ class ReplySearch:
         self.is_doubtful = was_refused or not is_complete
         return answered, not (self.is_doubtful or allowance.is_spent)
 
-    def results(
-        self,
-        queries: Mapping[str, str],
-        requests: Mapping[StoredDocument, int],
-        allowance: Allowance,
-        replies: Iterable[StoredDocument] | None = None,
-    ) -> tuple[list[Result], bool]:
-        """Run other joins, by their names, on some requests and on the replies from the start of their windows on.
-
-        The joins have the subscription's namespaces. They get all requests first, and then each reply a microsecond
-        later. Given `replies` replace the stored ones. Also returns whether every document could be joined.
-        """
-        first, *others = (replace(self._subscription, subscription_id=n, query=query) for n, query in queries.items())
-        index = alone(self._account, first, self._settings).index
-        is_complete = all(index.register_one(**tabular.row_of(other)) is None for other in others)
-        engine = self._engine(index, lateness_us=0, results=True)
-        results = list[Result]()
-        starts_us = {str(request.number): time_us + self._shift_us for request, time_us in requests.items()}
-        for request in requests:
-            with holding(request.size):
-                is_complete &= _is_accepted(self._join(engine, self._load(request, str(request.number)), _START_US))
-        for count, row in enumerate(self._replies(requests, allowance) if replies is None else replies, 1):
-            with holding(row.size):
-                reply = self._load(row, f"reply {row.number}")
-                output = self._join(engine, reply, _START_US + count)
-                time_us = self._time_us(reply)
-            is_complete &= _is_accepted(output)
-            for found in output.objects(time_us).notifications:
-                *left, _ = found.documents
-                if all(starts_us.get(name, _END_US) <= time_us for name in left):
-                    number = int(left[0]) if left else None
-                    results.append(Result(found.subscription_id, number, row.number, found.result or ""))
-        return results, is_complete and not allowance.is_spent
-
-    def time_of(self, document: StoredDocument) -> int:
-        """The time of a document for the join."""
-        return self._time_us(self._load(document, str(document.number)))
-
     def keeps_replies(self, request_time_us: int) -> bool:
         """Whether retention cannot have deleted a reply to a request."""
         return all(to_microseconds(since) <= request_time_us + self._shift_us for since in self._complete_since)
@@ -230,10 +181,10 @@ class ReplySearch:
             self.last_read = self.last_read if row.is_sample else max(self.last_read, row.number)
             yield row
 
-    def _engine(self, index: _core.Index | None = None, **options: object) -> JoinEngine:
+    def _engine(self) -> JoinEngine:
         joins = self._settings.joins
-        options = joins.for_core() | _TIMELESS | {"state_bytes": min(joins.state_bytes, _STATE_BYTES)} | options
-        return JoinEngine(self._index if index is None else index, options, self._settings.limits.cost_limit)
+        options = joins.for_core() | _TIMELESS | {"state_bytes": min(joins.state_bytes, _STATE_BYTES)}
+        return JoinEngine(self._index, options, self._settings.limits.cost_limit)
 
     def _load(self, row: Any, name: str) -> Document:
         payload = row.payload or self._payloads.get(row.number) or history.payload_of(self._account.store, row.number)

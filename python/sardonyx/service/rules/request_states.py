@@ -1,7 +1,8 @@
 """Whether the requests of absences are answered, waiting or overdue. Every page and export asks here.
 
-Waiting is what the join state says. Answered needs a stored reply. Overdue needs a notification, or else proof that no
-reply has come. A request without such evidence is not watched or unknown, and never counts as answered.
+For a join, waiting is what its state says. Answered needs a stored reply. Overdue needs a notification, or else proof
+that no reply has come. A request without such evidence is not watched or unknown, and never counts as answered.
+For a rule for missing payments, the ledger has the state of each invoice.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from decimal import Decimal
 from typing import Literal, NamedTuple
 
 from sardonyx.errors import SubscriptionError
@@ -20,7 +22,8 @@ from sardonyx.service.joins import MOST_LISTED
 from sardonyx.service.rules.queries import rule_of
 from sardonyx.service.rules.reply_search import Allowance, ReplySearch
 from sardonyx.service.rules.rule import Rule
-from sardonyx.service.rules.settlements import Settlement, Settlements, settlements_of
+from sardonyx.service.rules.invoices.outcome import Payment
+from sardonyx.service.rules.invoices.views import InvoiceState, invoice_states, ledgers_of
 from sardonyx.store.joins import join_rebuilds, reported_requests
 from sardonyx.store.joins.included_samples import id_in_join
 from sardonyx.store.joins.lookup import JoinLookup
@@ -56,8 +59,10 @@ class RequestState(NamedTuple):
     """A sentence for the document's page."""
     due: datetime | None = None
     """The earliest open deadline."""
-    payments: Sequence[Settlement] = ()
+    payments: Sequence[Payment] = ()
     """For an invoice, the transactions that pay it."""
+    owed: Decimal | None = None
+    """For an invoice, what is still owed."""
 
     @property
     def tone(self) -> str:
@@ -73,7 +78,7 @@ class RequestStates(NamedTuple):
     has_more_alerts: bool
     """Whether alerts beyond `_MOST_ALERTS` were left out."""
     searched_for_payments: Collection[int] = ()
-    """The numbers of the documents in which a running rule has looked for payments."""
+    """The numbers of the documents in which a running rule has looked for payments or credit notes."""
 
     def first(self, number: int | None) -> RequestState | None:
         """The most urgent state of a document, which lists and exports show."""
@@ -86,15 +91,13 @@ def has_requests(outline: JoinOutline) -> bool:
 
 
 def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestStates:
-    """The states for the account's own joins that have requests.
+    """The states for the account's own joins that have requests, and for its rules for missing payments.
 
-    It blocks. Replies and returns are each searched within the limits of a backtest, or up to ten times these for an
-    export.
+    It blocks. Replies are searched within the limits of a backtest, or up to ten times these for an export.
     """
     limits = account.settings.limits
     scale = min(max(len(documents) / 100, 1), 10)
     allowance = Allowance(scale * limits.backtest_seconds, scale * limits.backtest_bytes)
-    for_returns = replace(allowance)
     documents = [document for document in documents if document.stream != prefix_in(document.stream) + NOTICES]
     only_stopped = not account.stages.joins.status.has_joins
     names = activity.possible_absences(account, _MOST_ALERTS + 1, only_stopped=only_stopped) if documents else []
@@ -107,12 +110,15 @@ def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestS
                 continue
             rule = rule_of(account, known)
             shown_as = _as_in_join(account, search, documents)
-            for request, state in _states(account, known, rule, search, list(shown_as), allowance, for_returns):
+            for request, state in _states(account, known, rule, search, list(shown_as), allowance):
                 for number in shown_as[request]:
                     by_number.setdefault(number, []).append(state)
-            if rule is not None and rule.direction and known.is_active:
-                messages = (document for document in shown_as if document.stream == search.outline.streams[1])
-                searched.update(number for message in messages for number in shown_as[message])
+    for ledger in ledgers_of(account) if documents else ():
+        for number, invoice in invoice_states(ledger, documents).items():
+            by_number.setdefault(number, []).append(_of_invoice(ledger.known, ledger.rule, invoice))
+        if ledger.known.is_active:
+            streams = {side.stream for side in ledger.rule.selections}
+            searched.update(document.number for document in documents if document.stream in streams and not document.is_sample)
     for states in by_number.values():
         states.sort(key=lambda state: (list(_TONES).index(state.kind), state.due and state.due.timestamp()))
     return RequestStates(by_number, len(names) > _MOST_ALERTS, searched)
@@ -144,7 +150,6 @@ def _states(
     search: ReplySearch,
     documents: Sequence[StoredDocument],
     allowance: Allowance,
-    for_returns: Allowance,
 ) -> Iterator[tuple[StoredDocument, RequestState]]:
     name = known.subscription.subscription_id
     stored_id = account.scope.stored(name)
@@ -168,26 +173,15 @@ def _states(
     has_all_replies = is_complete and running is not None and not running.outline.reads_derived
     is_held = deadlines is None or bool(deadlines.held or joins.has_queued(account.scope.prefix))
     is_kept = account.keeps_state_in_pause(known)
-    settlements = Settlements([], set(), is_complete=True)
     noun, words = _terms(rule)
-    if rule is not None and rule.direction and answered:
-        paid = {request: time_us for request, time_us in closed.items() if request.number in answered}
-        settlements = settlements_of(search, rule, paid, for_returns)
-    payments: dict[int, list[Settlement]] = {}
-    for payment in settlements.payments:
-        payments.setdefault(payment.invoice, []).append(payment)
     for request, time_us in requests.items():
         due = dues.get(id_in_join(request))
         is_reported = request.number in reported
         is_past = time_us + (outline.window_us or 0) < to_microseconds(now)
         kind: _Kind
-        if request.number in settlements.returned:
-            kind = "returned"
-            reason = f"Its {noun} came back, and no further {noun} was found."
-        elif request.number in answered:
+        if request.number in answered:
             kind = "answered"
             reason = f"Its {noun} is stored.{' It had been reported as missing.' if is_reported else ''}"
-            reason += "" if settlements.is_complete else " Not all bank messages could be searched for its return."
         elif is_reported and (due or has_all_replies):
             kind = "overdue"
             reason = f"No {noun} has come since."
@@ -222,7 +216,42 @@ def _states(
         labels = {"waiting": f"no {noun} yet", "overdue": "reported" if is_reported else f"no {noun} in time"}
         word = words.get(kind, kind)
         label = (labels | words).get(kind, kind)
-        yield request, RequestState(known, kind, word, label, reason, due, payments.get(request.number, ()))
+        yield request, RequestState(known, kind, word, label, reason, due)
+
+
+def _of_invoice(known: StoredSubscription, rule: Rule, invoice: InvoiceState) -> RequestState:
+    balance = invoice.balance
+    if balance is None:
+        return RequestState(known, "unknown", "unknown", "unknown", "The alert is still reading the stored documents.")
+    noun, words = _terms(rule)
+    remark = ""
+    kind: _Kind
+    if not balance.is_open:
+        kind = "answered"
+        words |= {} if balance.payments else {kind: "cancelled"}
+        remark = "It had been reported as unpaid." if invoice.is_reported else ""
+    elif balance.returns:
+        kind = "returned"
+    elif invoice.is_reported:
+        kind = "overdue"
+    elif not known.is_active:
+        kind = "not watched"
+        remark = "The alert is not running, and will watch it again when it is resumed."
+    elif invoice.is_watched:
+        kind = "waiting"
+    elif invoice.was_overdue:
+        kind = "overdue"
+        remark = "Its deadline had passed when the alert was saved."
+    else:
+        kind = "not watched"
+        remark = "It came before the alert began."
+    missing = f"no {'full ' if balance.payments or balance.shared else ''}{noun}"
+    labels = {"waiting": f"{missing} yet", "overdue": "reported" if invoice.is_reported else f"{missing} in time"}
+    replaced = "A later version of this invoice counts." if invoice.is_replaced else ""
+    reason = " ".join(filter(None, (replaced, balance.sentence, remark)))
+    due = invoice.due if known.is_active else None
+    word = words.get(kind, kind)
+    return RequestState(known, kind, word, (labels | words).get(kind, kind), reason, due, balance.payments, balance.owed)
 
 
 def _terms(rule: Rule | None) -> tuple[str, dict[str, str]]:

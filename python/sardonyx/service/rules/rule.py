@@ -17,20 +17,7 @@ from sardonyx.profiles.display import formatted
 from sardonyx.profiles.rule_terms import Payments, Record
 from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.rules.payments import (
-    DIRECTIONS,
-    Settling,
-    covers,
-    has_no_own_part,
-    mention,
-    names_own_account,
-    part_binding,
-    reaches_payee,
-    returns,
-    settling_caveats,
-    transactions,
-    without_structured_forms,
-)
+from sardonyx.service.rules.payments import CAVEATS, DIRECTIONS, returns
 from sardonyx.service.rules.searches import Formats
 from sardonyx.service.rules.vocabulary import NamedField, Vocabulary
 from sardonyx.service.summaries.rule_comments import NAMED, RuleComment, SelectionComment, with_comment
@@ -43,6 +30,7 @@ __all__ = [
     "COMPARISONS",
     "NOTATIONS",
     "PATH",
+    "SECONDS",
     "STEP",
     "TESTS",
     "UNITS",
@@ -107,6 +95,13 @@ NOTATIONS = {
 COMPARISONS = {"above": ">", "at_least": ">=", "below": "<", "at_most": "<="}
 AGGREGATES = {"count": "number of documents", "sum": "sum", "avg": "average", "min": "minimum", "max": "maximum"}
 UNITS = {"min": "minute", "h": "hour", "d": "day"}
+SECONDS = {"min": 60, "h": 3600, "d": 86_400}
+"""The length of each of the `UNITS`."""
+_KEPT_IN_LEDGER = (
+    "(: The service keeps the balance of each invoice, and reports the unpaid invoices. No document matches this. :)\n"
+    "/sardonyx-payment-rule"
+)
+"""The query of a rule for missing payments, whose terms are all in the comment that follows it."""
 
 
 class Condition(NamedTuple):
@@ -267,23 +262,23 @@ class Rule:
     """A key of `DIRECTIONS` if an absence awaits payments instead of equal keys, or if a filter finds their returns."""
     discount: str = ""
     """The percentage by which such a payment may fall short; empty for none."""
-    ignores_structured_forms: bool = False
-    """Whether it awaits payments as in release 0.6.0, without the amounts of parts and without `sx:reference`."""
-    counts_spellings: bool = False
-    """Whether a total counts the spellings of its key that `sx:reference` takes for one, instead of the documents."""
+
+    @property
+    def awaits_payments(self) -> bool:
+        """Whether it is a rule for missing payments, which a ledger decides instead of its query."""
+        return self.kind == "absence" and bool(self.direction)
 
     @property
     def payments(self) -> Payments | None:
         """Where its bank messages have their payments, if it has a `direction` and its formats allow that."""
         *invoices, bank = (side.vocabulary.profile if side.vocabulary else None for side in self.selections)
         fits = self.direction in DIRECTIONS and self.kind != "total" and all(own and own.payable for own in invoices)
-        payments = bank.payments if bank and fits else None
-        return without_structured_forms(payments) if payments and self.ignores_structured_forms else payments
+        return bank.payments if bank and fits else None
 
     @property
     def stream(self) -> str | None:
         """The stream of a filter. The blocks of a join name their own."""
-        return self.documents.stream if self.kind == "filter" else None
+        return self.documents.stream if self.kind == "filter" or self.awaits_payments else None
 
     @property
     def selections(self) -> list[Selection]:
@@ -325,8 +320,6 @@ class Rule:
             word = "and" if self.replies.conditions else "whose"
             link = f"{word} {self.replies.label(self.replies.key)} is its {own.label(own.key)}"
             return f"Every {own} that, {within}, gets no {self.replies} {link}"
-        if self.counts_spellings:
-            return f"A {own.label(own.key)} is spelled in more than one way {within}, counting every {own.noun}"
         if self.finds_repeats:
             return f"More than one {own} has the same {own.label(own.key)} {within}"
         what = AGGREGATES[self.aggregate] + ("" if self.aggregate == "count" else f" of {own.label(self.summand)}")
@@ -338,10 +331,10 @@ class Rule:
     def caveats(self) -> list[str]:
         """Sentences that complete `sentence`: what does not count, and what counts although it may surprise."""
         own = self.documents
-        found = settling_caveats(self.payments) if self.payments and self.replies else []
+        found = [*CAVEATS] if self.awaits_payments else []
         for role, selection in zip((self.kind, "reply"), self.selections, strict=False):
             if selection.vocabulary and selection.type and not (self.direction and role == "filter"):
-                caveats = selection.vocabulary.types[selection.type].caveats
+                caveats = {} if self.awaits_payments else selection.vocabulary.types[selection.type].caveats
                 found += [text for use, text in caveats.items() if use == role]
                 if paths := self._plain_paths(selection):
                     label = selection.label(paths[0])
@@ -359,8 +352,6 @@ class Rule:
             reply = self.replies.noun
             key = own.label(own.key)
             found.append(f"Any such {reply} answers every {own.noun} with that {key}; no amount or sender is compared.")
-        elif self.counts_spellings:
-            found.append("Only spellings that differ in nothing but blanks, punctuation and leading zeros count.")
         elif own.named(own.key):
             case = ", but upper and lower case are alike" if own.has_reference_key else ""
             found.append(f"Each spelling of {own.label(own.key)} has its own total{case}.")
@@ -374,14 +365,15 @@ class Rule:
     def language(self) -> Language:
         """The language of `query`."""
         if self.kind != "filter":
-            return "xscl"
+            return "xpath3" if self.awaits_payments else "xscl"
         has_days = any(TESTS[condition.test].operand == "day" for condition in self.documents.conditions)
         return "xpath3" if has_days or self.has_names else "xpath"
 
     @property
     def has_names(self) -> bool:
         """Whether it uses the terms of a profile, names that the user has given, or a record."""
-        return any(self._uses_vocabulary(side) or self._labels(side) or side.record for side in self.selections)
+        has_terms = (self._uses_vocabulary(side) or self._labels(side) or side.record for side in self.selections)
+        return self.awaits_payments or any(has_terms)
 
     @property
     def query(self) -> str:
@@ -425,30 +417,6 @@ class Rule:
             return f"{self._pattern(selection, {}, '.')}//{returns(payments, self.direction)}"
         return self._pattern(selection, {}, (path and selection.from_record(path)) or ".")
 
-    def settling(self, *, is_returned: bool = False) -> Settling:
-        """The parts of a join of invoices with their full payments, or with returns of at least half the amount."""
-        invoices = self.documents
-        payments = self.payments
-        payable = invoices.vocabulary.profile.payable if invoices.vocabulary else None
-        assert payable
-        assert payments
-        assert self.replies
-        discount = self.discount
-        payee = reaches_payee(payable, payments, self.direction)
-        if is_returned:  # banks deduct fees from a return, and some swap its parties
-            discount = "50"
-            payee = f"({payee} or {names_own_account(payments)})"
-        link = (
-            f"{mention(payable, payments, is_returned=is_returned)}\n"
-            f"WHERE {covers(invoices.fields[NAMED + payable.amount], payments, discount)}\n"
-            f"AND {payee}"
-        )
-        if payments.parts is not None:
-            link += f"\nAND {has_no_own_part(payable, payments.parts)}"
-        bank = Rule("filter", self.replies, notation=self.notation)._block(self.replies)
-        step = (returns if is_returned else transactions)(payments, self.direction)
-        return Settling(f"{self._block(invoices)}->invoice", link, bank, f"{step}->payment{part_binding(payments)}")
-
     @property
     def _bounds(self) -> str:
         """The window of an absence."""
@@ -461,17 +429,12 @@ class Rule:
         if self.kind == "filter":
             return self.selecting(own) if self.direction else self._pattern(own, {})
         if self.direction:
-            invoice, link, bank, payment = self.settling()
-            return f"{invoice}\nNOT FOLLOWED BY{{{link},\n{self._bounds}}}\n{bank}//{payment}"
+            return _KEPT_IN_LEDGER
         if self.replies is not None:
             link = f"NOT FOLLOWED BY{{normalize-space(request) = normalize-space(reply), {self._bounds}}}"
             return "\n".join(
                 (self._block(own, request=own.key), link, self._block(self.replies, reply=self.replies.key))
             )
-        if self.counts_spellings:  # no payment names a reference that has only zeros and punctuation
-            is_reference = f"matches({own.fields[own.key].text}, '[1-9\\p{{L}}]')"
-            having = "HAVING count(distinct lower-case(normalize-space(key))) > 1"
-            return f"{self._block(own, key=own.key)}[{is_reference}]\nGROUP{{sx:reference(key), {window}}} {having}"
         summand = "" if self.aggregate == "count" else self.summand
         key = "lower-case(normalize-space(key))" if own.has_reference_key else "normalize-space(key)"
         group = f"GROUP{{{key}, {window}}}" if own.key else f"GROUP{{{window}}}"
@@ -490,7 +453,10 @@ class Rule:
                 used[ANY] = "*"
         # Lists, as the store returns them.
         namespaces = {prefix: uri if isinstance(uri, str) else list(uri) for prefix, uri in (bound | used).items()}
-        return account.complete(Subscription(name, self.query, self.language, namespaces or None, self.stream))
+        stream = self.stream
+        if self.awaits_payments and stream is None and account.tenant_id is not None:  # a tenant's filter needs one
+            stream = next(iter(account.streams), None)
+        return account.complete(Subscription(name, self.query, self.language, namespaces or None, stream))
 
     @property
     def finds_repeats(self) -> bool:
@@ -541,15 +507,13 @@ class Rule:
             unit=self.unit,
             earlier=self.earlier,
             aggregate=self.aggregate,
-            summand=f"{NAMED}spellings" if self.counts_spellings else self.summand,
+            summand=self.summand,
             comparison=self.comparison,
             threshold=self.threshold,
             notation=self.notation,
             total_unit=self.documents.unit_of(self.summand),
             direction=self.direction,
             discount=self.discount,
-            reads_structured_forms=bool(self.direction and self.replies) and not self.ignores_structured_forms,
-            counts_spellings=self.counts_spellings,
         )
 
     def _duration(self, count: str) -> str:

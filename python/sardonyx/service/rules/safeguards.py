@@ -1,11 +1,8 @@
-"""Second alerts, which report the documents for which a total or a missing payment could raise no alarm.
+"""Second alerts, which report the documents for which a total, or an absence with equal keys, could raise no alarm.
 
 A second alert's id is the first alert's id with a suffix, and its rule and delivery are derived from the stored first
-alert. The rule for missing payments has three: for returns, for invoices that share a reference, and for invoices that
-spell one payment reference differently. The last two are apart because a total has one form of its key, and invoice
-numbers keep their punctuation. The console applies its changes to all these alerts. The API and the command line change
-only the subscription that they name, and a background job then calls `catch_up`. The synchronous functions that take
-an account block.
+alert. The console applies its changes to both alerts. The API and the command line change only the subscription that
+they name, and a background job then calls `catch_up`. The synchronous functions that take an account block.
 """
 
 from __future__ import annotations
@@ -23,16 +20,16 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.rules import alerts
 from sardonyx.service.rules.queries import MOST_CONDITIONS, rule_in, rule_of
-from sardonyx.service.rules.rule import Condition, Rule
+from sardonyx.service.rules.rule import SECONDS, Condition, Rule
 from sardonyx.service.schedules import Schedule
-from sardonyx.service.summaries.rule_comments import NAMED, without_comment
+from sardonyx.service.summaries.rule_comments import without_comment
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service.activity import resumed_at
 from sardonyx.store.service.delivery import readers
 from sardonyx.store.status import Status
 
 __all__ = [
-    "SUFFIXES",
+    "SUFFIX",
     "catch_up",
     "first_alert_of",
     "ids_with_second_alerts",
@@ -41,13 +38,9 @@ __all__ = [
     "update_second_alerts",
 ]
 
-SUFFIXES = ("~second-alert", "~third-alert", "~fourth-alert")
-"""They are part of stored ids, so they must not change."""
-_SECONDS = {"min": 60, "h": 3600, "d": 86_400}
-_DEFAULT_NAME = re.compile(
-    r"Left out of the total in \S+|Same .+ (twice|in two spellings): check the payments by hand"
-    r"|Returned payment (from|to) us"
-)
+SUFFIX = "~second-alert"
+"""It is part of stored ids, so it must not change."""
+_DEFAULT_NAME = re.compile(r"Left out of the total in \S+|Same .+ twice: check the payments by hand")
 
 
 class _Safeguard(NamedTuple):
@@ -57,12 +50,12 @@ class _Safeguard(NamedTuple):
 
 def second_alerts_of(account: Account, first_id: str) -> list[StoredSubscription]:
     """The second alerts of an alert."""
-    return list(filter(None, (_second(account, first_id + suffix) for suffix in SUFFIXES)))
+    return list(filter(None, [_second(account, first_id + SUFFIX)]))
 
 
 def first_alert_of(account: Account, known: StoredSubscription) -> StoredSubscription | None:
     """The alert that a second alert follows; None if it is removed, and for any other subscription."""
-    return account.subscription(_split(known)[0]) if _is_second(known) else None
+    return account.subscription(known.subscription.subscription_id.removesuffix(SUFFIX)) if _is_second(known) else None
 
 
 def ids_with_second_alerts(account: Account, first_id: str) -> list[str]:
@@ -84,7 +77,7 @@ def second_alert_mismatch(account: Account, known: StoredSubscription) -> str | 
     owner, first_id = _owned(account, first.subscription.subscription_id)
     if (rule := rule_of(owner, owner.subscription(first_id) or first)) is None:
         return "Its first alert has a hand-written query, which this rule cannot follow. Check that it still fits."
-    safeguard = _safeguard_of(owner, rule, _split(known)[1])
+    safeguard = _safeguard_of(owner, rule)
     stored = (without_comment(known.subscription.query), known.area)
     if safeguard is None or (without_comment(safeguard.rule.query), safeguard.rule.area) != stored:
         return f"This rule no longer fits its first alert. {remedy}"
@@ -101,8 +94,7 @@ async def update_second_alerts(
     """
     try:
         owner, first_id = await asyncio.to_thread(_owned, account, first_id)
-        for suffix in SUFFIXES:
-            await _follow(owner, first_id, suffix, is_wanted=is_wanted, is_new=is_new)
+        await _follow(owner, first_id, is_wanted=is_wanted, is_new=is_new)
     except SardonyxError as error:
         raise InvalidFieldError(f"the second alert ({error}). The first alert is saved.") from error
 
@@ -124,18 +116,18 @@ async def catch_up(account: Account, second_id: str) -> None:
             await asyncio.to_thread(editing.resume, owner, second_id, may_publish=False)
             second = await asyncio.to_thread(editing.require, owner, second_id)
     if await asyncio.to_thread(second_alert_mismatch, owner, second):
-        await _follow(owner, first_id, _split(second)[1], is_wanted=None, is_new=False)
+        await _follow(owner, first_id, is_wanted=None, is_new=False)
         if first.paused and await asyncio.to_thread(_second, owner, second_id) is not None:
             await asyncio.to_thread(editing.pause, owner, second_id)
 
 
-async def _follow(account: Account, first_id: str, suffix: str, *, is_wanted: bool | None, is_new: bool) -> None:
-    second = await asyncio.to_thread(_second, account, second_id := first_id + suffix)
+async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is_new: bool) -> None:
+    second = await asyncio.to_thread(_second, account, second_id := first_id + SUFFIX)
     if second is None and not is_wanted:
         return
     first = await asyncio.to_thread(editing.require, account, first_id)
     rule = await asyncio.to_thread(rule_of, account, first)
-    safeguard = None if rule is None or is_wanted is False else _safeguard_of(account, rule, suffix)
+    safeguard = None if rule is None or is_wanted is False else _safeguard_of(account, rule)
 
     def with_new_recipient(stored: StoredSubscription | None) -> Definition:
         stored = existing(stored, second_id)
@@ -167,17 +159,11 @@ def _second(account: Account, second_id: str) -> StoredSubscription | None:
     return known if known is not None and _is_second(known) else None
 
 
-def _split(second: StoredSubscription) -> tuple[str, str]:
-    """The id of the first alert, and the suffix."""
-    first_id, mark, rest = second.subscription.subscription_id.rpartition("~")
-    return first_id, mark + rest
-
-
 def _is_second(known: StoredSubscription) -> bool:
     """A user's own query is no rule of the form, even if its id has the suffix."""
     name = known.subscription.subscription_id
     query = known.subscription.query
-    return name.endswith(SUFFIXES) and (without_comment(query) != query or rule_in(query) is not None)
+    return name.endswith(SUFFIX) and (without_comment(query) != query or rule_in(query) is not None)
 
 
 def _owned(account: Account, subscription_id: str) -> tuple[Account, str]:
@@ -186,23 +172,10 @@ def _owned(account: Account, subscription_id: str) -> tuple[Account, str]:
     return owner, owner.scope.shown(stored_id)
 
 
-def _safeguard_of(account: Account, rule: Rule, suffix: str) -> _Safeguard | None:
-    if rule.kind == "filter":
+def _safeguard_of(account: Account, rule: Rule) -> _Safeguard | None:
+    if rule.kind == "filter" or rule.awaits_payments:
         return None
-    vocabulary = rule.documents.vocabulary
-    payable = vocabulary.profile.payable if vocabulary and rule.direction else None
-    if suffix == SUFFIXES[1]:
-        return _repeated_keys(account, rule, NAMED + payable.ambiguous) if payable and payable.ambiguous else None
-    if suffix == SUFFIXES[2]:
-        label = payable.payment_reference_field if payable else ""
-        is_needed = label and rule.payments and rule.payments.creditor_references
-        return _respelled_references(account, rule, NAMED + label) if is_needed else None
-    if rule.direction and rule.replies is not None:
-        returned = Rule(
-            "filter", rule.replies, notation=rule.notation, namespaces=rule.namespaces, direction=rule.direction
-        )
-        return _Safeguard(returned.words, returned)
-    return _repeated_keys(account, rule, rule.documents.key) if rule.kind == "absence" else _other_currencies(rule)
+    return _repeated_keys(account, rule) if rule.kind == "absence" else _other_currencies(rule)
 
 
 def _other_currencies(total: Rule) -> _Safeguard | None:
@@ -216,18 +189,13 @@ def _other_currencies(total: Rule) -> _Safeguard | None:
     return _Safeguard(f"Left out of the total in {documents.currency}", rule)
 
 
-def _repeated_keys(account: Account, absence: Rule, key: str) -> _Safeguard:
+def _repeated_keys(account: Account, absence: Rule) -> _Safeguard:
     """It has no conditions, because the payment for an invoice that the rule ignores also ends a deadline."""
-    requests = replace(absence.documents, conditions=(), currency="", key=key)
+    requests = replace(absence.documents, conditions=(), currency="")
     window = Decimal(absence.window) + Decimal(absence.earlier or 0)
     unit = absence.unit
     longest = None if account.quotas is None else account.quotas.join_window_seconds
-    if longest is not None and window * _SECONDS[unit] > longest:
-        window = max(Decimal(absence.window), Decimal(longest // _SECONDS[unit]))
+    if longest is not None and window * SECONDS[unit] > longest:
+        window = max(Decimal(absence.window), Decimal(longest // SECONDS[unit]))
     rule = Rule("total", requests, None, f"{window:f}", unit, "count", threshold="1", namespaces=absence.namespaces)
     return _Safeguard(f"Same {requests.label(requests.key)} twice: check the payments by hand", rule)
-
-
-def _respelled_references(account: Account, absence: Rule, key: str) -> _Safeguard:
-    rule = replace(_repeated_keys(account, absence, key).rule, counts_spellings=True)
-    return _Safeguard(f"Same {rule.documents.label(key)} in two spellings: check the payments by hand", rule)

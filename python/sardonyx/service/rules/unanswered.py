@@ -2,6 +2,7 @@
 
 The join forgets a request when it reports it, so a late reply has to be found among the stored documents. That search
 runs only when a page asks, and the store keeps its progress. So a page reads only what has arrived since the last one.
+A rule for missing payments needs no search, since its ledger is current.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from typing import NamedTuple
 from sardonyx.errors import SubscriptionError
 from sardonyx.joins.outline import JoinOutline
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.rules.invoices.ledger import Ledger
+from sardonyx.service.rules.invoices.views import ledgers_of
 from sardonyx.service.rules.reply_search import Allowance, ReplySearch
 from sardonyx.service.rules.request_states import has_requests
 from sardonyx.service.tenants.throttle import ThrottledError
@@ -26,6 +29,7 @@ from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service import activity
 from sardonyx.store.service.following import settled_document
+from sardonyx.store.service.ledgers import balances
 
 __all__ = ["Unanswered", "all_unanswered", "unanswered_of"]
 
@@ -51,7 +55,8 @@ def all_unanswered(account: Account) -> list[Unanswered]:
     limits = account.settings.limits
     allowance = Allowance(min(_FIRST_PAGE_SECONDS, limits.backtest_seconds), limits.backtest_bytes)
     names = activity.possible_absences(account, _MOST_ALERTS, only_unanswered=True)
-    counts = (unanswered_of(account, known, allowance) for known in filter(None, map(account.subscription, names)))
+    counts = [unanswered_of(account, known, allowance) for known in filter(None, map(account.subscription, names))]
+    counts += map(_unpaid, ledgers_of(account))
     return sorted((count for count in counts if count and count.requests), key=lambda count: -count.requests)
 
 
@@ -61,7 +66,7 @@ def unanswered_of(account: Account, known: StoredSubscription, allowance: Allowa
     The search for replies stays within an allowance, by default the limits of a backtest.
     """
     if known.subscription.language != "xscl":
-        return None
+        return next((_unpaid(ledger) for ledger in ledgers_of(account) if ledger.known.number == known.number), None)
     limits = account.settings.limits
     allowance = allowance or Allowance(limits.backtest_seconds, limits.backtest_bytes)
     running = account.stages.joins.status.find(account.scope.stored(known.subscription.subscription_id))
@@ -77,6 +82,12 @@ def unanswered_of(account: Account, known: StoredSubscription, allowance: Allowa
     with account.store.reading() as connection:
         is_exact = is_exact and not reported_requests.has_doubtful(connection, known.number)
         return Unanswered(known, reported_requests.count_unanswered(connection, known.number, MANY), is_exact)
+
+
+def _unpaid(ledger: Ledger) -> Unanswered:
+    with ledger.account.store.reading() as connection:
+        count = balances.count_overdue(connection, ledger.known.number, MANY)
+    return Unanswered(ledger.known, count, is_exact=ledger.read_up_to is not None)
 
 
 def _search(account: Account, known: StoredSubscription, outline: JoinOutline, allowance: Allowance) -> bool:

@@ -128,7 +128,7 @@ class RuleWatch:
             self._checks = {name: check for name, check in self._checks.items() if check.rule in rules}
         for rule in sorted(rules - self._rules):
             try:
-                if rule.subscription_id.endswith(safeguards.SUFFIXES):
+                if rule.subscription_id.endswith(safeguards.SUFFIX):
                     await self._align(rule)
                 else:
                     await asyncio.to_thread(self._register, rule)
@@ -144,7 +144,7 @@ class RuleWatch:
 
     def _candidates(self) -> list[Candidate]:
         """All subscriptions are read again only if a rule beyond the limit may have moved up."""
-        read = partial(rule_checks.candidates, self._store, endings=safeguards.SUFFIXES, limit=_MOST_RULES + 1)
+        read = partial(rule_checks.candidates, self._store, ending=safeguards.SUFFIX, limit=_MOST_RULES + 1)
         found = read(self._version, self._numbers)
         has_changed = self._numbers != {rule.number for rule in found}
         return read(0, ()) if has_changed and len(self._numbers) > _MOST_RULES else found

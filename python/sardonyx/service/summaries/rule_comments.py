@@ -55,10 +55,6 @@ class RuleComment(BaseModel, frozen=True):
     notation: str = "1234.50"
     direction: str = ""
     discount: str = ""
-    reads_structured_forms: bool = False
-    """Only a rule for missing payments has it, and those of release 0.6.0 do not."""
-    counts_spellings: bool = False
-    """If so, `summand` is no field, and only gives messages the name of what is counted."""
     total_unit: str = ""
     """The currency or unit in which messages state a total."""
 

@@ -57,11 +57,6 @@ class Wording:
         has_elements = all(block.is_element for block in self._matched_blocks)
         self._has_roots = not outline.has_constructor and outline.having is None and has_elements
 
-    @property
-    def awaits_payments(self) -> bool:
-        """Whether the subscription is a rule that reports unpaid invoices."""
-        return self._outline.is_absence and self._comment is not None and bool(self._comment.direction)
-
     def key(self, notification: Notification) -> Key:
         """The key of an absence or a total. Only a very long value is looked for in the result, and may be missing."""
         values = dict(zip(self._outline.keys, notification.key, strict=False))
@@ -203,7 +198,6 @@ class Wording:
 def _with_labels(outline: JoinOutline, comment: RuleComment) -> JoinOutline:
     """The outline of a rule, with its document types and labels in the place of element names."""
     types = {0: comment.documents.type, 1: comment.replies.type if comment.replies else ""}
-    types |= {1: "full payment"} if comment.direction else {}
     blocks = tuple(block._replace(name=types.get(number) or block.name) for number, block in enumerate(outline.blocks))
 
     def labelled(node: Node, path: str) -> Node:

@@ -16,6 +16,7 @@ __all__ = [
     "IS_ORPHAN",
     "SearchState",
     "add",
+    "all_of",
     "among",
     "count_unanswered",
     "has_doubtful",
@@ -57,6 +58,11 @@ def add(connection: sa.Connection, requests: Collection[tuple[str, int]]) -> Non
     row = row.where(_subscription.subscription_id == sa.bindparam("name"))
     insert = dialect.insert(tables.reported_request).from_select(_reported.keys(), row).on_conflict_do_nothing()
     connection.execute(insert, [{"name": name, "request": number} for name, number in requests])
+
+
+def all_of(connection: sa.Connection, subscription: int) -> set[int]:
+    """The stored documents that the join with a number has reported."""
+    return set(connection.scalars(sa.select(_reported.document).where(_reported.subscription == subscription, _IS_STORED)))
 
 
 def among(connection: sa.Connection, subscription: int, numbers: set[int]) -> set[int]:

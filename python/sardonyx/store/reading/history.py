@@ -29,13 +29,14 @@ _FIRST_US = -62_000_000_000_000_000
 _document, _notification, _sample = tables.document.c, tables.notification.c, tables.sample.c
 _IS_OWN = ~sa.exists().where(tables.pipeline_document.c.document == _document.number)
 """Whether no pipeline has stored a document."""
-_PUBLISHED = sa.select(
+PUBLISHED = sa.select(
     *(column for column in _document if column.name != "payload"),
     sa.func.length(_document.payload).label("size"),
     sa.case((sa.func.length(_document.payload) <= _INLINE_BYTES, _document.payload)).label("payload"),
     sa.false().label("is_sample"),
 )
-_BRIEF = sa.select(*_PUBLISHED.selected_columns["number", "stream", "received_at", "size", "payload"])
+INLINE_SAMPLE = sa.case((sa.func.length(_sample.payload) <= _INLINE_BYTES, _sample.payload)).label("payload")
+_BRIEF = sa.select(*PUBLISHED.selected_columns["number", "stream", "received_at", "size", "payload"])
 
 
 def newest_documents(
@@ -58,8 +59,7 @@ def newest_documents(
 
 @lru_cache(_KEPT_QUERIES)
 def _sample_page(scope: Scope, stream: str | None, only_own: bool) -> sa.Select[*tuple[Any, ...]]:
-    payload = sa.case((sa.func.length(_sample.payload) <= _INLINE_BYTES, _sample.payload)).label("payload")
-    page = samples.newest(scope, stream, None, _PAGE_ROWS).add_columns(payload, sa.true().label("is_sample"))
+    page = samples.newest(scope, stream, None, _PAGE_ROWS).add_columns(INLINE_SAMPLE, sa.true().label("is_sample"))
     return page.where(_sample.owner == scope.prefix) if only_own else page
 
 
@@ -88,7 +88,7 @@ def newest_published(
     store: Store, stream: str | None, scope: Scope, *conditions: Any, is_brief: bool = False
 ) -> Iterator[Any]:
     """As `newest_documents`, without samples."""
-    columns = _BRIEF if is_brief else _PUBLISHED
+    columns = _BRIEF if is_brief else PUBLISHED
     first, later = _published_pages(scope, stream, columns)
     if conditions:
         first = scope.newest_documents(columns, stream, _PAGE_ROWS, *conditions)
@@ -105,11 +105,6 @@ def newest_published(
             return
 
 
-def published_until(store: Store, stream: str | None, scope: Scope, arrival: datetime | None) -> Iterator[Any]:
-    """As `newest_published`, from the last document that had arrived at a time; with None, from the newest."""
-    return newest_published(store, stream, scope, *([] if arrival is None else [_document.received_at <= arrival]))
-
-
 def published_around(
     store: Store, stream: str | None, scope: Scope, number: int, since: datetime | None, *, earlier_first: bool = False
 ) -> Iterator[Any]:
@@ -122,7 +117,7 @@ def published_around(
 
 def _published_from(store: Store, stream: str | None, scope: Scope, number: int) -> Iterator[Any]:
     is_wanted = sa.true() if stream is None else _document.stream == scope.stored_stream(stream)
-    query, first = _PUBLISHED.where(is_wanted, scope.documents()).order_by(_document.number).limit(_PAGE_ROWS), number
+    query, first = PUBLISHED.where(is_wanted, scope.documents()).order_by(_document.number).limit(_PAGE_ROWS), number
     while True:
         with store.reading() as connection:
             rows = connection.execute(query.where(_document.number >= first)).all()

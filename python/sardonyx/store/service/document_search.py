@@ -12,6 +12,7 @@ from sardonyx.store import Store, samples, tables
 from sardonyx.store.charsets import charset_of
 from sardonyx.store.details import Details
 from sardonyx.store.joins import reported_requests
+from sardonyx.store.service.ledgers import balances, heads
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.scope import Scope
 
@@ -118,10 +119,12 @@ class DocumentReads:
         return found
 
     def unanswered(self, subscription_id: str, _after: int, before: int, limit: int) -> list[Candidate]:
-        """The reported requests of a join below a number for which no reply is known, whatever their streams."""
+        """The reported requests of an alert below a number for which no reply is known, whatever their streams."""
         join = sa.select(tables.subscription.c.number).filter_by(subscription_id=self._scope.stored(subscription_id))
         with self._store.reading() as connection:
-            numbers = reported_requests.unanswered(connection, connection.scalar(join) or 0, before, limit)
+            number = connection.scalar(join) or 0
+            listed = reported_requests.unanswered if heads.head_of(connection, number) is None else balances.overdue
+            numbers = listed(connection, number, before, limit)
         found = self.by_number(numbers)
         return [found[number] for number in numbers if number in found]
 

@@ -11,7 +11,7 @@ from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
 from sardonyx.store.horizon import Horizon
 
-__all__ = ["DocumentFollower", "SettledEnd", "settled_document"]
+__all__ = ["DocumentFollower", "SettledEnd", "counted_documents", "settled_document"]
 
 _BATCH_ROWS, _BATCH_BYTES = 1000, 8 * 2**20
 _document = tables.document.c
@@ -57,11 +57,15 @@ class SettledEnd:
             return self._horizon.advance(execute)
 
 
+def counted_documents(store: Store) -> int:
+    """The number up to which the charts have counted the documents. None of these can commit any more."""
+    with store.reading() as connection:
+        return int(connection.execute(sa.select(tables.counted.c.document)).scalar_one())
+
+
 def settled_document(store: Store) -> int:
     """A number up to which no document can commit any more. While others write, it may be somewhat behind."""
-    with store.reading() as connection:
-        counted = connection.execute(sa.select(tables.counted.c.document)).scalar_one()
-    return SettledEnd(store, tables.document).advance(counted)
+    return SettledEnd(store, tables.document).advance(counted_documents(store))
 
 
 class DocumentFollower:

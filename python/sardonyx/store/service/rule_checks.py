@@ -33,17 +33,15 @@ class Candidate(NamedTuple):
     """The version of a second alert's first alert."""
 
 
-def candidates(store: Store, since: int, known: Collection[int], endings: Sequence[str], limit: int) -> list[Candidate]:
+def candidates(store: Store, since: int, known: Collection[int], ending: str, limit: int) -> list[Candidate]:
     """The oldest candidates among the subscriptions that have `known` numbers or changed after a version.
 
-    The console's rules come before the subscriptions that only resemble rules. The id of a second alert has one of
-    the `endings`.
+    The console's rules come before the subscriptions that only resemble rules. The id of a second alert has the `ending`.
     """
     first, own_id = tables.subscription.alias().c, _subscription.subscription_id
-    length = sa.func.length(own_id)
-    first_ids = [(own_id.endswith(ending), sa.func.substr(own_id, 1, length - len(ending))) for ending in endings]
-    is_second = sa.or_(*(has_ending for has_ending, _ in first_ids))
-    first_version = sa.select(first.version).where(first.subscription_id == sa.case(*first_ids))
+    is_second = own_id.endswith(ending)
+    first_id = sa.case((is_second, sa.func.substr(own_id, 1, sa.func.length(own_id) - len(ending))))
+    first_version = sa.select(first.version).where(first.subscription_id == first_id)
     query = sa.select(
         *_subscription["number", "subscription_id", "version"], _IS_FROM_CONSOLE, first_version.scalar_subquery()
     )

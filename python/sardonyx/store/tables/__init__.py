@@ -40,6 +40,7 @@ from sardonyx.store.tables.joins import (
     stream_clock,
     uptime,
 )
+from sardonyx.store.tables.ledgers import invoice_balance, ledger, ledger_entry, ledger_key, ledger_link
 from sardonyx.store.tables.notifications import (
     dead_letter,
     deleted,
@@ -103,12 +104,17 @@ __all__ = [
     "held_notification",
     "included_sample",
     "indexed",
+    "invoice_balance",
     "join_advance",
     "join_clock",
     "join_period",
     "join_queue",
     "join_rebuild",
     "join_snapshot",
+    "ledger",
+    "ledger_entry",
+    "ledger_key",
+    "ledger_link",
     "linked_subscription",
     "metadata",
     "notification",

@@ -17,7 +17,6 @@ from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
-from sardonyx.service.joins.details.new_rules import RuleStart
 from sardonyx.service.joins.details.overtaking import (
     OvertakingSearch,
     downtime_before,
@@ -150,7 +149,6 @@ class Describer:
         )
         self._warn_of_published(timed, described)
         self._summarise(timed, described)
-        self._add_caveats(timed, described)
         elsewhere = self._outside_area(timed, described, letters)
         self.count += len(timed) - len(elsewhere)
         elsewhere += self._outside_area(reordered, described, letters)
@@ -586,20 +584,6 @@ class Describer:
                 described[notification.notification_id] = _summarised(
                     described[notification.notification_id], join, notification, whole
                 )
-
-    def _add_caveats(self, timed: Sequence[Notification], described: dict[str, Details]) -> None:
-        """Add a plain sentence to the absences of payment rules whose window begins before the rule did."""
-        starts: dict[str, RuleStart] = {}
-        for absence in timed:
-            name = absence.subscription_id
-            join = self._join(name) if absence.uncertainty == "before_start" else None
-            if join is None or absence.due is None or not join.wording.awaits_payments:
-                continue
-            if name not in starts and (engine := self._deadlines.engine(join.owner)) is not None:
-                starts[name] = RuleStart(self._lookup, engine, join.outline, join.owner, name)
-            if name in starts:
-                details = described[absence.notification_id]
-                described[absence.notification_id] = replace(details, caveat=starts[name].caveat(absence.due))
 
     def _earliest_opening(self, outages: Sequence[Outage], open_seconds: float) -> float:
         """The earliest POSIX time at which a deadline that fires now may have been opened."""

@@ -8,15 +8,16 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any
 
-from sardonyx.errors import InvalidFieldError, SardonyxError
+from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.joins import OpenDeadlines, Pending, SourceProgress
 from sardonyx.service.rules.invoices.ledger import Ledger
-from sardonyx.service.rules.invoices.opening import former_second_alerts, opening
+from sardonyx.service.rules.invoices.opening import former_second_alerts, opening, without_join
 from sardonyx.service.rules.invoices.preview import preview
 from sardonyx.service.rules.invoices.reports import report
 from sardonyx.service.rules.queries import payment_rule_in
@@ -51,13 +52,13 @@ class LedgerKeeper:
         self._operator = operator
         self._store = operator.store
         self._stages = operator.stages
-        self._refreshing = threading.RLock()
+        self._refreshing = threading.Lock()
         self._ledgers: dict[int, Ledger] = {}
         self._rules: dict[int, SavedRule] = {}
         """Also those that cannot run."""
         self._version: int | None = None
-        self._postponed = False
-        """Whether a rule could not be loaded because its tenant had no CPU time."""
+        self._joins: dict[int, SavedRule] = {}
+        """The rules that an earlier release has written as joins, until they are saved again."""
         self._settling = threading.Lock()
         self._end = SettledEnd(self._store, tables.document)
         self._mark: tuple[datetime, int] | None = None
@@ -76,6 +77,7 @@ class LedgerKeeper:
         self._retried_at = now + min(now - since, timedelta(seconds=self._stages.settings.publisher_retry_seconds))
         self._version = None
         self._refresh()
+        self._replace_joins()
 
     # Rules
 
@@ -105,17 +107,17 @@ class LedgerKeeper:
                 for number, ledger in self._ledgers.items()
                 if ledger.account.owner is not owner_of(ledger.saved.subscription_id)
             }
-            if version == self._version and not outdated and not self._postponed:
+            if version == self._version and not outdated:
                 return
             with self._store.reading() as connection:
                 rules = {rule.number: rule for rule in heads.saved_rules(connection, self._version or 0, self._rules)}
                 stored = heads.heads(connection)
-            self._postponed = False
             ledgers = {}
             for number, saved in rules.items():
                 ledger = self._ledgers.get(number)
                 if ledger is not None and ledger.saved == saved and number not in outdated:
-                    ledger.follow(stored.get(number))
+                    with ledger.lock:
+                        ledger.follow(stored.get(number))
                 elif (ledger := self._load(saved, stored.get(number))) is None:
                     continue
                 ledgers[number] = ledger
@@ -134,9 +136,10 @@ class LedgerKeeper:
         known = account.subscription(name)
         if known is None or (rule := payment_rule_in(account, known.subscription)) is None:
             return None
+        if known.subscription.language == "xscl":
+            self._joins[saved.number] = saved
+            return None
         try:
-            if known.subscription.language == "xscl":
-                return self._replace_join(account, known, rule)
             readable = account.scope.streams
             for stream in filter(None, (side.stream for side in rule.selections)):
                 if readable is not None and stream not in readable:
@@ -150,32 +153,31 @@ class LedgerKeeper:
                     head = heads.head_of(connection, saved.number)
             reporter.end("subscription-warning", cause="ledger")
             return None if head is None else Ledger(account, saved, known, rule, head)
-        except ThrottledError:
-            self._postponed = True
         except DisplacedError:
             raise
         except SardonyxError as error:
-            text = f"It keeps no balances of invoices: {error}"
-            reporter.begin("subscription-warning", text, cause="ledger", after=timedelta())
+            self._report_failure(saved, error)
         return None
 
-    def _replace_join(self, account: Account, join: StoredSubscription, rule: Rule) -> Ledger | None:
-        """Save a rule again that an earlier release has written as a join. A suspended rule waits for its resumption."""
-        name = join.subscription.subscription_id
-        if self._retried_at is None or not (join.is_active or join.paused):
-            return None
+    def _report_failure(self, saved: SavedRule, error: SardonyxError) -> None:
+        text = f"It keeps no balances of invoices: {error}"
+        reporter = self._stages.publishing.conditions.about(saved.subscription_id)
+        reporter.begin("subscription-warning", text, cause="ledger", after=timedelta())
 
-        def rewritten(known: StoredSubscription | None) -> Definition | Status:
-            known = existing(known, name)
-            if known.subscription != join.subscription:
-                return Status()
-            return Definition(rule.subscription(account, name), known.wishes, known.delay, Status())
-
-        account.edit(name, rewritten)
-        with self._store.reading() as connection:
-            saved = heads.saved_rules(connection, 2**62, [join.number])
-            head = heads.head_of(connection, join.number)
-        return self._load(saved[0], head) if saved and head else None
+    def _replace_joins(self) -> None:
+        """An edit waits for its tenant's requests, which may wait for `_refreshing`, so call it without that lock."""
+        for saved in list(self._joins.values()):
+            account = self._operator.account_of(saved.subscription_id)
+            try:
+                account.edit(account.scope.shown(saved.subscription_id), partial(without_join, account))
+            except ThrottledError:
+                continue
+            except UnknownSubscriptionError:
+                pass
+            except SubscriptionError as error:
+                self._report_failure(saved, error)
+            self._joins.pop(saved.number, None)
+        self._refresh()
 
     # Documents and deadlines
 
@@ -198,6 +200,8 @@ class LedgerKeeper:
     def step(self) -> bool:
         """See `wiring.Ledgers`. An error of one ledger is raised after the other ledgers have had their turns."""
         self._refresh()
+        if self._joins and self._retried_at is not None:
+            self._replace_joins()
         if not self._ledgers:
             return False
         moment, up_to = self._settle()
@@ -266,7 +270,7 @@ class LedgerKeeper:
             self._refresh()
             up_to = self._settle()[1] if (own := self._own(scope)) else 0
             for ledger in own:
-                while not ledger.has_read(up_to) and (seconds := until - time.monotonic()) > 0:
+                while not (ledger.has_read(up_to) or ledger.is_outdated) and (seconds := until - time.monotonic()) > 0:
                     with ledger.account.metered():
                         if ledger.lock.acquire(timeout=seconds):
                             try:

@@ -55,6 +55,8 @@ class Ledger:
         """The number up to which it has read all documents; None until it has caught up with its last change."""
         self.next_deadline: datetime | None = None
         """It is known whenever `read_up_to` is."""
+        self.is_outdated = False
+        """Whether its rule has changed, so that another object takes its place."""
         self._store = account.store
         self._streams = [side.stream and account.scope.stored_stream(side.stream) for side in rule.selections]
         meaning = (known.subscription.query, self.reader.queries, account.scope.streams, account.settings.time_zone)
@@ -79,7 +81,7 @@ class Ledger:
 
     def advance(self, up_to: int) -> bool:
         """Read one batch of the documents up to a number, and return whether more may remain."""
-        if self.has_read(up_to):
+        if self.has_read(up_to) or self.is_outdated:
             return False
         if self.head.meaning != self._meaning:
             self._start_again()
@@ -95,7 +97,10 @@ class Ledger:
         return True
 
     def change(self, connection: Any, **columns: Any) -> Head | None:
-        """Begin to write, and return the row to keep after the commit; None if the ledger has changed meanwhile."""
+        """Begin to write, and return the row to keep after the commit; None if the ledger or its rule has changed."""
+        self.is_outdated = not heads.is_unchanged(connection, self.saved)
+        if self.is_outdated:
+            return None
         if (head := heads.change(connection, self.head, **columns)) is None:
             self.follow(heads.head_of(connection, self.saved.number))
         return head

@@ -12,6 +12,9 @@ from typing import Any
 
 from sardonyx.model import Subscription, from_microseconds
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.changes import Definition
+from sardonyx.service.rules.queries import payment_rule_in
+from sardonyx.store.status import Status
 from sardonyx.service.joins import MOST_LISTED
 from sardonyx.service.rules.invoices.reading import terms_of
 from sardonyx.service.rules.rule import Rule
@@ -25,7 +28,7 @@ from sardonyx.store.service.ledgers import balances, heads
 from sardonyx.store.service.ledgers.balances import State
 from sardonyx.store.service.ledgers.heads import Head
 
-__all__ = ["former_second_alerts", "opening"]
+__all__ = ["former_second_alerts", "opening", "without_join"]
 
 _FORMER_SUFFIXES = ("~second-alert", "~third-alert", "~fourth-alert")
 """The ids of the alerts that accompanied a rule for missing payments while it was a join."""
@@ -96,10 +99,22 @@ def _inherited(
 
 def _awaited(account: Account, join: Subscription, rule: Rule) -> set[int]:
     """The numbers of the published invoices for which a running join has an open deadline."""
-    deadlines = account.pending(join.subscription_id, MOST_LISTED)
+    deadlines = account.stages.joins.status.open_deadlines_of(account.scope.stored(join.subscription_id), MOST_LISTED)
     ids = [name for pending in (deadlines.pending if deadlines else ()) for name in pending.documents[:1]]
     streams = ["", *account.stored_streams()] if rule.documents.stream is None else [rule.documents.stream]
     return set(unique_numbers(account, streams, list(filter(is_storable, ids)))) if ids else set()
+
+
+def without_join(account: Account, known: StoredSubscription | None) -> Definition | Status:
+    """The change that saves a rule again which an earlier release has written as a join.
+
+    A suspended rule stays as it is until it is resumed.
+    """
+    if known is None or known.subscription.language != "xscl" or not (known.is_active or known.paused):
+        return Status()
+    if (rule := payment_rule_in(account, known.subscription)) is None:
+        return Status()
+    return Definition(rule.subscription(account, known.subscription.subscription_id), known.wishes, known.delay, Status())
 
 
 def former_second_alerts(account: Account, name: str) -> list[StoredSubscription]:

@@ -63,7 +63,7 @@ def report(ledger: Ledger, moment: datetime, losses: Sequence[Outage]) -> int:
 
     def write(transaction: PublishTransaction) -> Head | None:
         connection = transaction.connection
-        if not heads.is_running(connection, saved) or (head := ledger.change(connection)) is None:
+        if (head := ledger.change(connection)) is None:
             return None
         balances.write(connection, saved.number, reported)
         # If the rule is changed into a join, that join does not report them again.

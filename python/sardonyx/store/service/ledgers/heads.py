@@ -24,7 +24,7 @@ __all__ = [
     "first_document_since",
     "head_of",
     "heads",
-    "is_running",
+    "is_unchanged",
     "is_unread",
     "newest_document",
     "newest_published",
@@ -117,10 +117,10 @@ def with_samples(connection: sa.Connection, numbers: Collection[int]) -> list[in
     return list(connection.scalars(sa.select(_ledger.subscription).where(is_ledger, _included.sample.in_(numbers)).distinct()))
 
 
-def is_running(connection: sa.Connection, rule: SavedRule) -> bool:
-    """Whether a rule is unchanged, and neither paused nor suspended."""
+def is_unchanged(connection: sa.Connection, rule: SavedRule) -> bool:
+    """Whether a rule has not been edited, paused, suspended or removed since its version."""
     is_it = (_subscription.number == rule.number) & (_subscription.version == rule.version)
-    return bool(connection.scalar(sa.select(sa.exists().where(is_it, _subscription.suspended_at.is_(None)))))
+    return bool(connection.scalar(sa.select(sa.exists().where(is_it))))
 
 
 def delete(connection: sa.Connection, subscription: int, version: int) -> None:

@@ -18,6 +18,7 @@ from sardonyx.store.joins import included_samples, join_advances, reported_reque
 from sardonyx.store.joins.join_windows import JoinWindow
 from sardonyx.store.service.counters.writing import cursor_of
 from sardonyx.store.service.delivery.deleted import forget_unregistered
+from sardonyx.store.service.ledgers import entries, heads
 from sardonyx.store.service.maintenance import backlogs, held_documents
 from sardonyx.store.service.maintenance.batches import Batches, OwedError
 from sardonyx.store.service.maintenance.cascade import among
@@ -71,7 +72,8 @@ def delete_old(
     """Delete the documents, alarms and dead letters that are older than their stream keeps them, unless they are owed.
 
     A stream that `keep_days` does not name keeps everything. Undelivered notifications stay with their documents, and
-    so do the windows of `joins`. Give each run the same `owed`, or it reads again what the last run has kept.
+    so do the windows of `joins` and the documents of open invoices.
+    Give each run the same `owed`, or it reads again what the last run has kept.
     Beyond its `backlog_bytes`, which are by prefix, a tenant loses its oldest undelivered notifications. Their
     endpoints are added to `gaps`, each with the number of the last one; those are there also after an error.
 
@@ -105,7 +107,8 @@ def delete_old(
     unfinished = rounds.run(expired, seconds)
     if not is_resumed and not stop.is_set():
         for stream, before in _cutoffs(_streams(store, _sample.stream), limits.cutoff):
-            batches.delete_all(_sample.number, (_sample.stream == stream) & (_sample.received_at < before))
+            is_expired = (_sample.stream == stream) & (_sample.received_at < before)
+            batches.delete_all(_sample.number, is_expired & ~entries.is_needed(_sample.number, now))
         if any(days is not None for days in keep_days.values()):
             stored = [stream for stream in {*streams, *keep_days} if not is_of_notices(stream)]
             detached = Detached(batches, limits, owed, stored, stop)
@@ -233,7 +236,7 @@ class _Documents:
                     owed.note_holders(stream, held_documents.holders_of(connection, held))
                     chosen.append(among(connection, _document.number, sorted(witnesses.keys() - held.keys())))
         with suppress(OwedError):  # the next run finds these documents held
-            self.batches.delete_documents(stream, sa.and_(*chosen, *map(sa.not_, self._unfinished(first, last))))
+            self.batches.delete_documents(stream, sa.and_(*chosen, *map(sa.not_, self._unfinished(stream, first, last))))
         if held or owed.has_spans((tables.document, stream)):
             left = sa.select(sa.func.count()).where(
                 _document.stream == stream, _document.number.between(after + 1, last)
@@ -242,8 +245,8 @@ class _Documents:
                 if connection.scalar(left) == len(held):
                     owed.remember((tables.document, stream), Span(after, last, hull(held.values())))
 
-    def _unfinished(self, first: int, last: int) -> list[sa.ColumnElement[bool]]:
-        """The conditions for a document in a range that the service has yet to match, join or count."""
+    def _unfinished(self, stream: str, first: int, last: int) -> list[sa.ColumnElement[bool]]:
+        """The conditions for a document in a range that the service has yet to match, join, count or see paid."""
 
         def has_row(table: sa.Table, *conditions: sa.ColumnElement[bool]) -> sa.Exists:
             # PostgreSQL does not infer the range, and might read the whole table for a join.
@@ -254,6 +257,7 @@ class _Documents:
         needed: list[sa.ColumnElement[bool]] = [*map(has_row, _UNFINISHED)]
         needed.append(has_row(tables.pipeline_document, _unjoined.source_id.is_not(None)))
         needed.append(has_row(tables.join_queue, tables.join_queue.c.stream.is_not(None)))
+        needed += (heads.is_unread(stream), entries.is_needed(_document.number, self.now))
         if self.keeps_uncounted:
             needed.append(_document.number > cursor_of(tables.document))
             needed.append(has_row(tables.notification, _told.number + 0 > cursor_of(tables.notification)))
