@@ -202,9 +202,13 @@ class Profile(Settings, frozen=True):
         amounts = (field.label for field in fields if field.type == "number" and field.unit)
         if self.payable is not None and self.payable.amount not in amounts:
             raise ValueError(f"payable.amount: no number with a unit has the label {self.payable.amount!r}")
-        for key in ("ambiguous", "payment_reference_field") if self.payable is not None else ():
-            if (label := getattr(self.payable, key)) not in ("", *(field.label for field in fields)):
-                raise ValueError(f"payable.{key}: no field has the label {label!r}")
+        if (payable := self.payable) is not None:
+            for label in filter(None, (payable.ambiguous, payable.number, *payable.suppliers, payable.issued, payable.due)):
+                if label not in (field.label for field in fields):
+                    raise ValueError(f"payable: no field has the label {label!r}")
+            for name in filter(None, (payable.type, payable.credit_note_type)):
+                if name not in (known.name for known in self.types):
+                    raise ValueError(f"payable: no document type has the name {name!r}")
         return self
 
     @classmethod

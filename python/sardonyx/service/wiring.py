@@ -58,6 +58,12 @@ class Ledgers(Protocol):
     def open_deadlines(self, scope: Scope, subscription_id: str | None, limit: int) -> OpenDeadlines | None:
         """The deadlines of one running rule, or of all in a scope; None if there is no such rule."""
 
+    def left_out(self, subscription: int) -> tuple[bool, Sequence[int]] | None:
+        """The fields of `inclusion.LeftOut` for the rule with a number; None for other subscriptions."""
+
+    def include(self, subscription: int) -> bool:
+        """Let the rule with a number count what it has `left_out`; False for other subscriptions."""
+
     def step(self) -> bool:
         """Let each ledger read some documents, or report some invoices. Returns whether more may remain."""
 

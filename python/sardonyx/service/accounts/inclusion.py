@@ -38,7 +38,9 @@ class _Window(NamedTuple):
 
 
 def left_out(account: Account, known: StoredSubscription) -> LeftOut:
-    """Nothing unless the subscription is a running join. It blocks, and raises `SubscriptionError`."""
+    """Nothing unless the subscription is a running join or payment rule. It blocks, and raises `SubscriptionError`."""
+    if known.is_active and (of_ledger := account.stages.ledgers.left_out(known.number)) is not None:
+        return LeftOut(*of_ledger)
     if known.subscription.language != "xscl" or not known.is_active:
         return LeftOut()
     owner, known = with_owner(account, known)
@@ -63,7 +65,7 @@ def include(account: Account, subscription_id: str) -> None:
     owner, known = with_owner(account, existing(account.subscription(subscription_id), subscription_id))
     if not known.is_active:
         raise InvalidFieldError("resume the alert first")
-    if not left_out(owner, known):
+    if not left_out(owner, known) or account.stages.ledgers.include(known.number):
         return
     window = _window(owner, known)
     with owner.store.writing() as connection:

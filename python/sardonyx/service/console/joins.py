@@ -44,8 +44,8 @@ def openers(account: Account, join: Subscription, deadlines: Sequence[Pending]) 
         outline = outline_of(alone(account, join).index, join.subscription_id)
     except SubscriptionError:
         return {}
-    assert outline is not None
-    streams = ["", *account.stored_streams()] if outline.streams[0] is None else [outline.streams[0]]
+    stream = join.stream if outline is None else outline.streams[0]  # a rule for missing payments is no join
+    streams = ["", *account.stored_streams()] if stream is None else [stream]
     ids = [name for pending in deadlines for name in pending.documents[:1] if is_storable(name)]
     numbers = [*unique_numbers(account, streams, ids), *filter(None, map(number_in, ids))]
     found = {id_in_join(document): document for document in account.documents(numbers=numbers, limit=len(numbers))}

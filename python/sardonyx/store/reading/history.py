@@ -105,11 +105,21 @@ def newest_published(
             return
 
 
+def published_until(store: Store, stream: str | None, scope: Scope, arrival: datetime) -> Iterator[Any]:
+    """As `newest_published`, from the last document that had arrived at a time."""
+    return newest_published(store, stream, scope, _document.received_at <= arrival)
+
+
+def published_before(store: Store, stream: str | None, scope: Scope, number: int) -> Iterator[Any]:
+    """As `newest_published`, from the last document before a number."""
+    return newest_published(store, stream, scope, _document.number < number)
+
+
 def published_around(
     store: Store, stream: str | None, scope: Scope, number: int, since: datetime | None, *, earlier_first: bool = False
 ) -> Iterator[Any]:
     """Rows as in `newest_published`: those from a number on, oldest first, and those back to any arrival `since`."""
-    before = newest_published(store, stream, scope, _document.number < number)
+    before = published_before(store, stream, scope, number)
     earlier = () if since is None else takewhile(lambda row: row.received_at >= since, before)
     later = _published_from(store, stream, scope, number)
     return chain(earlier, later) if earlier_first else chain(later, earlier)

@@ -37,9 +37,12 @@ _AT_A_TIME = 200
 _STATES_AT_A_TIME = 1000
 """The replies are read again for each such part."""
 _NUMBER = re.compile(r"[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)")
+_NO_MATCH = "no match"
 _LAST_COLUMNS = ("Received (UTC)", "Stream", "Document id", "Outcome")
 _STATE_COLUMNS = ("Reply status", "Reply due (UTC)")
 """Only an export that has requests of an absence gets these."""
+_OWED = "Owed"
+"""Only an export that has invoices of a rule for missing payments gets it."""
 
 
 def as_csv(account: Account, filters: Filters) -> bytes:
@@ -63,18 +66,26 @@ def as_csv(account: Account, filters: Filters) -> bytes:
             if spool.tell() > _MOST_BYTES:
                 raise _too_large()
         states = RequestStates({}, has_more_alerts=False)
+        searched = set[int]()
         for start in range(0, len(documents), _STATES_AT_A_TIME):
             with account.metered():
-                states.by_number.update(states_of(account, documents[start : start + _STATES_AT_A_TIME]).by_number)
-        state_columns = _STATE_COLUMNS if states.by_number or filters.waiting else ()
+                part = states_of(account, documents[start : start + _STATES_AT_A_TIME])
+            states.by_number.update(part.by_number)
+            searched.update(part.searched_for_payments)
+        has_owed = any(state.owed is not None for found in states.by_number.values() for state in found)
+        state_columns = (*_STATE_COLUMNS, *[_OWED] * has_owed) if states.by_number or filters.waiting else ()
         spool.seek(0)
         writer = csv.writer(codecs.getwriter("utf-8-sig")(output := io.BytesIO()))
         writer.writerow(["Document", *map(spreadsheet_text, labels), *_LAST_COLUMNS, *state_columns])
         for cells, number, due, name, *last in map(json.loads, spool):
-            if (state := states.first(number)) is not None:
-                last += [spreadsheet_text(state.word), due or _time(state.due)]
-            elif state_columns:
-                last += ["waiting" if due else "", due]
+            state = states.first(number)
+            if last[-1] == _NO_MATCH and (state is not None or number in searched):
+                last[-1] = "read for payments" if state is None else spreadsheet_text(state.label)
+            if state is not None:
+                owed = "" if state.owed is None else f"{state.owed:f}"
+                last += [spreadsheet_text(state.word), due or _time(state.due), owed][: len(state_columns)]
+            else:
+                last += ["waiting" if due else "", due, ""][: len(state_columns)]
             writer.writerow([name, *(cells.get(label, "") for label in labels), *last])
     return output.getvalue()
 
@@ -110,7 +121,7 @@ def _outcome(row: Row) -> str:
     if row.candidate.is_sample:
         return "sample"
     is_notification = row.candidate.number is None and row.candidate.due is None
-    return row.event or ("matched" if row.notifications or is_notification else "no match")
+    return row.event or ("matched" if row.notifications or is_notification else _NO_MATCH)
 
 
 @cache

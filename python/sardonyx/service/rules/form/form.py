@@ -135,7 +135,7 @@ class RuleForm:
     def offers_safeguard(self) -> bool:
         """Whether the form offers the second alert of `safeguards.py`."""
         if self.fields.kind == "absence":
-            return self.awaits_payment and self.samples[""].vocabulary is not None
+            return self.awaits_payment and not self.direction and self.samples[""].vocabulary is not None
         return self.fields.kind == "total" and bool(self.samples[""].units)
 
     @property
@@ -300,7 +300,6 @@ class RuleForm:
         return replace(
             rule, documents=replace(invoices, key=""), replies=replace(bank, key=""), direction=self.direction,
             discount=discount if float(discount) else "",
-            ignores_structured_forms=bool(self.fields.ignores_structured_forms),
         )  # fmt: skip
 
     def _earlier(self, window: str) -> str:
@@ -336,9 +335,7 @@ class RuleForm:
             self._notes.append(f"Values are added up whatever their {label_of(units[0])}. A condition can choose one.")
         threshold = self._number(fields.threshold, "the limit")
         rule = replace(rule, kind="total", aggregate=fields.aggregate, summand=summand)
-        rule = replace(rule, comparison=fields.comparison, threshold=threshold)
-        can_count_spellings = rule.finds_repeats and rule.documents.named(rule.documents.key) is not None
-        return replace(rule, counts_spellings=can_count_spellings and bool(fields.counts_spellings))
+        return replace(rule, comparison=fields.comparison, threshold=threshold)
 
     def _selection(self, side: Side) -> Selection:
         sample = self.samples[side.prefix]

@@ -132,10 +132,6 @@ class RuleFields:
     direction: str = ""
     """As `Rule.direction`, or `EQUAL_FIELDS`; empty for the default."""
     discount: str = ""
-    ignores_structured_forms: str = ""
-    """Not empty if a saved rule has this member of `Rule`. The form keeps it, but has no control for it."""
-    counts_spellings: str = ""
-    """As `ignores_structured_forms`."""
 
     @classmethod
     def of(cls, given: ImmutableMultiDict[str, Any]) -> RuleFields | None:
@@ -181,8 +177,6 @@ class RuleFields:
             rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)),
             "" if rule.direction and rule.earlier == rule.window else rule.earlier or "0",
             rule.direction or ("outgoing" if widen and can_settle(rule) else EQUAL_FIELDS), rule.discount,
-            ignores_structured_forms="on" if rule.ignores_structured_forms and not widen else "",
-            counts_spellings="on" if rule.counts_spellings else "",
         )  # fmt: skip
 
     @property

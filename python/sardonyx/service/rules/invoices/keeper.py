@@ -17,7 +17,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.joins import OpenDeadlines, Pending, SourceProgress
 from sardonyx.service.rules.invoices.ledger import Ledger
-from sardonyx.service.rules.invoices.opening import former_second_alerts, opening, without_join
+from sardonyx.service.rules.invoices.opening import former_second_alerts, include, left_out, opening, without_join
 from sardonyx.service.rules.invoices.preview import preview
 from sardonyx.service.rules.invoices.reports import report
 from sardonyx.service.rules.queries import payment_rule_in
@@ -96,6 +96,17 @@ class LedgerKeeper:
         account = Account(self._stages, self._stages.tenants.owner_of(scope.prefix), scope)
         rule = None if draft.language == "xscl" else payment_rule_in(account, draft)
         return None if rule is None else preview(account, rule, documents, with_samples=with_samples)
+
+    def left_out(self, subscription: int) -> tuple[bool, Sequence[int]] | None:
+        """See `wiring.Ledgers`."""
+        self._refresh()
+        return None if (ledger := self._ledgers.get(subscription)) is None else left_out(ledger)
+
+    def include(self, subscription: int) -> bool:
+        """See `wiring.Ledgers`."""
+        if (ledger := self._ledgers.get(subscription)) is not None:
+            include(ledger)
+        return ledger is not None
 
     def _refresh(self) -> None:
         """Follow the changes of subscriptions and tenants."""

@@ -6,8 +6,8 @@ earlier invoice.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from datetime import datetime
+from collections.abc import Callable, Sequence
+from datetime import datetime, timedelta
 from typing import Any
 
 from sardonyx.model import Subscription, from_microseconds
@@ -16,6 +16,9 @@ from sardonyx.service.accounts.changes import Definition
 from sardonyx.service.rules.queries import payment_rule_in
 from sardonyx.store.status import Status
 from sardonyx.service.joins import MOST_LISTED
+from sardonyx.service.rules.invoices.ledger import Ledger
+from sardonyx.store.reading import history
+from sardonyx.store.subscriptions import next_version
 from sardonyx.service.rules.invoices.reading import terms_of
 from sardonyx.service.rules.rule import Rule
 from sardonyx.service.summaries.rule_comments import comment_in
@@ -28,7 +31,7 @@ from sardonyx.store.service.ledgers import balances, heads
 from sardonyx.store.service.ledgers.balances import State
 from sardonyx.store.service.ledgers.heads import Head
 
-__all__ = ["former_second_alerts", "opening", "without_join"]
+__all__ = ["former_second_alerts", "include", "left_out", "opening", "without_join"]
 
 _FORMER_SUFFIXES = ("~second-alert", "~third-alert", "~fourth-alert")
 """The ids of the alerts that accompanied a rule for missing payments while it was a join."""
@@ -40,7 +43,7 @@ def opening(
     """The function that begins a rule's ledger in the transaction that saves the rule. It blocks.
 
     `known` is the subscription that the rule replaces. `replay` and `with_samples` are as in `Account.register`. A rule
-    that has a ledger keeps it, and `replay=True` adds the stored documents to it.
+    that has a ledger keeps it.
     """
     assert rule.replies
     stored_id = account.scope.stored(name)
@@ -51,21 +54,46 @@ def opening(
     inherited = _inherited(account, known, rule, unseen_before) if known is not None and is_join else None
 
     def begin(connection: Any) -> None:
-        if (number := heads.number_of(connection, stored_id)) is None:  # the rule was refused
+        number = heads.number_of(connection, stored_id)
+        if number is None or heads.head_of(connection, number) is not None:
             return
-        if (head := heads.head_of(connection, number)) is None and inherited is not None:
-            heads.create(connection, head := inherited[0])
+        if inherited is not None:
+            heads.create(connection, inherited[0])
             balances.write(connection, number, inherited[1])
-        elif head is None:
-            first = heads.newest_document(connection) + 1
-            included_at = None if replay is False else now
-            heads.create(connection, Head(number, 0, 0, first, included_at=included_at, unseen_before=unseen_before))
-        if replay and head is not None:
-            heads.read_again(connection, [number], included_at=head.included_at or now)
+            return
+        first = heads.newest_document(connection) + 1
+        included_at = None if replay is False else now
+        heads.create(connection, Head(number, first_document=first, included_at=included_at, unseen_before=unseen_before))
         if replay and with_samples:
             included_samples.include(connection, account.scope, stored_id, [side.stream for side in rule.selections])
 
     return begin
+
+
+def left_out(ledger: Ledger) -> tuple[bool, Sequence[int]]:
+    """Whether recent documents precede a rule that has not included them, and the recent samples that it lacks."""
+    account = ledger.account
+    head = ledger.head
+    streams = [side.stream for side in ledger.rule.selections]
+    since = from_microseconds(0) + max(account.clock.now() - from_microseconds(0) - ledger.terms.window, timedelta())
+    with account.store.reading() as connection:
+        recent = included_samples.left_out(connection, account.scope, head.subscription, streams, since)
+        samples = sorted(set(recent) - heads.samples_of(connection, head.subscription))
+    earlier = history.published_before(account.store, streams[0], account.scope, head.first_document)
+    newest = None if head.included_at else next(earlier, None)
+    return newest is not None and newest.received_at >= since, samples
+
+
+def include(ledger: Ledger) -> None:
+    """Let a rule count what it has `left_out`."""
+    account = ledger.account
+    number = ledger.saved.number
+    _, samples = left_out(ledger)
+    with account.store.writing() as connection:
+        next_version(connection)
+        included_samples.add(connection, number, sorted(heads.samples_of(connection, number).union(samples)))
+        heads.read_again(connection, [number], included_at=ledger.head.included_at or account.clock.now())
+    account.stages.publishing.refresh()
 
 
 def _inherited(

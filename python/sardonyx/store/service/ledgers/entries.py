@@ -20,7 +20,6 @@ __all__ = [
     "delete",
     "document_of",
     "entry_number",
-    "forget_documents",
     "in_document",
     "is_needed",
     "linked",
@@ -134,12 +133,6 @@ def clear(connection: sa.Connection, subscription: int, kept_streams: Collection
         is_dropped |= _entry.stream.not_in(kept_streams)
     connection.execute(sa.delete(tables.ledger_entry).filter_by(subscription=subscription).where(is_dropped))
     _delete_orphans(connection, subscription)
-
-
-def forget_documents(connection: sa.Connection, subscriptions: Collection[int], documents: Collection[int]) -> None:
-    """Delete the entries of some documents. A rebuild of the ledgers must follow."""
-    is_chosen = _entry.subscription.in_(subscriptions) & _entry.document.in_(documents)
-    connection.execute(sa.delete(tables.ledger_entry).where(is_chosen))
 
 
 def abandoned(connection: sa.Connection, subscription: int, after: int, limit: int) -> Sequence[int]:

@@ -32,7 +32,8 @@ __all__ = [
     "read_again",
     "saved_rules",
     "unread",
-    "with_samples",
+    "samples_of",
+    "forget_samples",
 ]
 
 _ledger = tables.ledger.c
@@ -111,10 +112,20 @@ def read_again(connection: sa.Connection, subscriptions: Collection[int], **colu
     connection.execute(update.values(meaning=0, revision=_ledger.revision + 1, **columns))
 
 
-def with_samples(connection: sa.Connection, numbers: Collection[int]) -> list[int]:
-    """The ledgers that include any of some samples."""
-    is_ledger = _included.subscription == _ledger.subscription
-    return list(connection.scalars(sa.select(_ledger.subscription).where(is_ledger, _included.sample.in_(numbers)).distinct()))
+def samples_of(connection: sa.Connection, subscription: int) -> set[int]:
+    """The numbers of the samples that a ledger includes."""
+    return set(connection.scalars(sa.select(_included.sample).filter_by(subscription=subscription)))
+
+
+def forget_samples(connection: sa.Connection, numbers: Collection[int]) -> bool:
+    """Let the ledgers that include some samples start again without these. Returns whether there are any."""
+    including = sa.select(_ledger.subscription).where(_included.subscription == _ledger.subscription)
+    if subscriptions := connection.scalars(including.where(_included.sample.in_(numbers)).distinct()).all():
+        read_again(connection, subscriptions)
+        entry = tables.ledger_entry.c
+        is_theirs = entry.subscription.in_(subscriptions) & entry.document.in_(numbers)
+        connection.execute(sa.delete(tables.ledger_entry).where(is_theirs))
+    return bool(subscriptions)
 
 
 def is_unchanged(connection: sa.Connection, rule: SavedRule) -> bool:
