@@ -20,6 +20,7 @@ from sardonyx.store.db.database import Database
 from sardonyx.store.interests import read_active
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.lookups import weakened
+from sardonyx.subscriptions.tabular import table_of
 
 __all__ = ["IndexedFilters", "NecessaryFilters"]
 
@@ -33,6 +34,8 @@ class NecessaryFilters(ABC):
     def __init__(self, *, skips_plain_filters: bool = False) -> None:
         """`skips_plain_filters` is as in `read_active`."""
         self._skips_plain_filters = skips_plain_filters
+        self._for_ledgers: dict[str, list[str]] = {}
+        """By the id of each rule for missing payments, the ids of the filters that take its streams whole."""
         self.version = 0
         """The store's version at the last `update`."""
         self.key_paths: Mapping[str | None, Collection[KeyPath]] = {}
@@ -45,11 +48,21 @@ class NecessaryFilters(ABC):
             read_active(connection, self.version, skips_plain_filters=self._skips_plain_filters) as changes,
         ):
             self._remove(changes.removed)
+            self._forget_ledgers(changes.removed)
             for subscriptions in changes.registered:
                 self._add(weakened(subscriptions))
+                self._forget_ledgers(subscriptions["subscription_id"].to_pylist() if self._for_ledgers else ())
+            for name, streams in changes.ledger_streams.items():
+                filters = [Subscription(f"{name}\n{stream}", EVERYTHING, stream=stream) for stream in streams]
+                self._for_ledgers[name] = [wide.subscription_id for wide in filters]
+                self._add(table_of(filters))
         if profile_filters is not None:
             self._set_profile_filters(list(profile_filters(changes.alert_streams)))
         self.version, self.key_paths = changes.version, changes.key_paths
+
+    def _forget_ledgers(self, subscription_ids: Iterable[str]) -> None:
+        for name in self._for_ledgers.keys() & subscription_ids:
+            self._remove(self._for_ledgers.pop(name))
 
     @abstractmethod
     def _remove(self, subscription_ids: Sequence[str]) -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -13,11 +15,19 @@ from sardonyx.store import tables
 from sardonyx.store.changes import as_tables
 from sardonyx.store.db.database import version_of
 from sardonyx.store.once import key_paths
+from sardonyx.store.status import IS_PAUSED
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
-__all__ = ["ActiveChanges", "read_active"]
+__all__ = ["PAYMENT_RULE_QUERY", "ActiveChanges", "read_active"]
+
+PAYMENT_RULE_QUERY = (
+    "(: The service keeps the balance of each invoice, and reports the unpaid invoices. No document matches this. :)\n"
+    "/sardonyx-payment-rule"
+)
+"""The query of each rule for missing payments. The comment that follows it has the rule's terms as JSON."""
+_TERMS = re.compile(r"\(: rule \w+ (\{.*\}) :\)")
 
 
 class ActiveChanges(NamedTuple):
@@ -33,6 +43,8 @@ class ActiveChanges(NamedTuple):
     """The streams of all subscriptions with an area, changed or not; None stands for every stream."""
     key_paths: Mapping[str | None, Collection[KeyPath]]
     """Likewise by stream, all expressions of `once_per`."""
+    ledger_streams: Mapping[str, Collection[str | None]]
+    """By the id of each changed rule for missing payments, the streams of which it needs all documents, even paused."""
 
     @property
     def alert_streams(self) -> set[str | None]:
@@ -63,5 +75,17 @@ def read_active(connection: sa.Connection, since: int, *, skips_plain_filters: b
         streams, paths = [], {}
     absent = sa.union_all(sa.select(gone.subscription_id).where(gone.version > since), outdated)
     removed = connection.scalars(absent).all() if since else []
+    is_ledger = known.query.startswith(PAYMENT_RULE_QUERY.partition("\n")[0]) & (is_active | IS_PAUSED)
+    rules = connection.execute(sa.select(known.subscription_id, known.query).where(known.version > since, is_ledger))
+    ledger_streams = {name: _ledger_streams(query) for name, query in rules}
     with closing(as_tables(connection, current, SCHEMA)) as registered:
-        yield ActiveChanges(version_of(connection), removed, registered, streams, paths)
+        yield ActiveChanges(version_of(connection), removed, registered, streams, paths, ledger_streams)
+
+
+def _ledger_streams(query: str) -> set[str | None]:
+    """A comment that was edited by hand makes no rule, and needs no stream."""
+    with suppress(ValueError, LookupError, TypeError, AttributeError):
+        terms = json.loads(_TERMS.findall(query)[-1])
+        streams = (terms[side].get("stream") for side in ("documents", "replies"))
+        return {stream for stream in streams if stream is None or isinstance(stream, str)}
+    return set()

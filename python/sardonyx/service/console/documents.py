@@ -23,7 +23,7 @@ from sardonyx.service.console.source_text import attachment, lines
 from sardonyx.service.console.states import addresses
 from sardonyx.service.console.summary import facts_of, profile_of
 from sardonyx.service.delivery import timed
-from sardonyx.service.rules import invoices_settled_by, states_of
+from sardonyx.service.rules import invoices_paid_by, states_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.outcomes import DocumentOutcomes
@@ -64,11 +64,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
         settled = []
         with suppress(ThrottledError), account.metered():  # the page says so
             states = states_of(account, [story.document])
-            settled = invoices_settled_by(account, story.document) if profile and profile.payments else []
+            settled = invoices_paid_by(account, story.document) if profile and profile.payments else []
         linked = {
-            payment.message
+            number
             for state in (states.by_number.get(number, ()) if states else ())
             for payment in state.payments
+            for number in payment.messages
         }
         messages = account.documents(numbers=list(linked), limit=len(linked)) if linked else []
         pages.load_titles([*messages, *(invoice for found in settled for invoice, _ in found.payments)])

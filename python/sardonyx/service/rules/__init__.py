@@ -10,11 +10,11 @@ modules are private, which `make lint` checks.
   `prefixes.py`, the element that holds them from `records.py`, and their names in all syntaxes from `widening.py`.
   `finished.py` has the rules that profiles offer.
 - **Saving.** `alerts.py` saves an alert or a rule together with its endpoint. `directions.py` keeps sent and received
-  invoices in separate streams, and `safeguards.py` keeps the second alerts of a rule in step with it.
+  invoices in separate streams, and `safeguards.py` keeps the second alert of a rule in step with it.
 - **Documents that a rule cannot judge.** `coverage.py` finds them for a page, and `watch.py` reports new ones.
+- **Missing payments.** `invoices/` keeps the balance of each invoice, and reports the unpaid invoices.
 - **Results.** `request_states.py` says whether a request is answered, waiting or overdue, and `unanswered.py` counts
   the reported requests. The join state forgets answered requests, so `reply_search.py` looks for their stored replies.
-  `settlements.py` finds the payments of an invoice, and `settled_invoices.py` the invoices of a bank message.
   `excerpts.py` finds the matched records for a message.
 """
 
@@ -30,6 +30,8 @@ from sardonyx.service.rules.excerpts import excerpt_of
 from sardonyx.service.rules.finished import finished_rules, is_finished_filter
 from sardonyx.service.rules.form.form import CHOICES, IncompleteError, RuleForm
 from sardonyx.service.rules.form.inputs import KINDS, RuleFields
+from sardonyx.service.rules.invoices.keeper import LedgerKeeper
+from sardonyx.service.rules.invoices.views import invoices_paid_by
 from sardonyx.service.rules.prefixes import Prefixes
 from sardonyx.service.rules.queries import rule_of
 from sardonyx.service.rules.request_states import RequestState, RequestStates, states_of
@@ -42,7 +44,6 @@ from sardonyx.service.rules.safeguards import (
     update_second_alerts,
 )
 from sardonyx.service.rules.searches import read_words, surprises
-from sardonyx.service.rules.settled_invoices import invoices_settled_by
 from sardonyx.service.rules.unanswered import all_unanswered, unanswered_of
 from sardonyx.service.rules.watch import RuleWatch
 
@@ -52,6 +53,7 @@ __all__ = [
     "Alert",
     "Gap",
     "IncompleteError",
+    "LedgerKeeper",
     "Prefixes",
     "RequestState",
     "RequestStates",
@@ -69,7 +71,7 @@ __all__ = [
     "gaps_of",
     "has_articles",
     "ids_with_second_alerts",
-    "invoices_settled_by",
+    "invoices_paid_by",
     "is_finished_filter",
     "make_separate_stream",
     "opposite_rule",

@@ -248,7 +248,8 @@ def _of_invoice(known: StoredSubscription, rule: Rule, invoice: InvoiceState) ->
     missing = f"no {'full ' if balance.payments or balance.shared else ''}{noun}"
     labels = {"waiting": f"{missing} yet", "overdue": "reported" if invoice.is_reported else f"{missing} in time"}
     replaced = "A later version of this invoice counts." if invoice.is_replaced else ""
-    reason = " ".join(filter(None, (replaced, balance.sentence, remark)))
+    doubt = "A document that may change this could not be read; see Health." if invoice.is_doubtful else ""
+    reason = " ".join(filter(None, (replaced, balance.sentence, remark, doubt)))
     due = invoice.due if known.is_active else None
     word = words.get(kind, kind)
     return RequestState(known, kind, word, (labels | words).get(kind, kind), reason, due, balance.payments, balance.owed)

@@ -22,6 +22,7 @@ from sardonyx.service.rules.searches import Formats
 from sardonyx.service.rules.vocabulary import NamedField, Vocabulary
 from sardonyx.service.summaries.rule_comments import NAMED, RuleComment, SelectionComment, with_comment
 from sardonyx.service.value_paths import prefixes_in
+from sardonyx.store.interests import PAYMENT_RULE_QUERY
 
 __all__ = [
     "AGGREGATES",
@@ -97,11 +98,6 @@ AGGREGATES = {"count": "number of documents", "sum": "sum", "avg": "average", "m
 UNITS = {"min": "minute", "h": "hour", "d": "day"}
 SECONDS = {"min": 60, "h": 3600, "d": 86_400}
 """The length of each of the `UNITS`."""
-_KEPT_IN_LEDGER = (
-    "(: The service keeps the balance of each invoice, and reports the unpaid invoices. No document matches this. :)\n"
-    "/sardonyx-payment-rule"
-)
-"""The query of a rule for missing payments, whose terms are all in the comment that follows it."""
 
 
 class Condition(NamedTuple):
@@ -429,7 +425,7 @@ class Rule:
         if self.kind == "filter":
             return self.selecting(own) if self.direction else self._pattern(own, {})
         if self.direction:
-            return _KEPT_IN_LEDGER
+            return PAYMENT_RULE_QUERY
         if self.replies is not None:
             link = f"NOT FOLLOWED BY{{normalize-space(request) = normalize-space(reply), {self._bounds}}}"
             return "\n".join(

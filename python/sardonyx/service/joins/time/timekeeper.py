@@ -72,6 +72,19 @@ class OpenDeadlines:
     is_rebuilding: bool = False
     """Whether a replay has not caught up yet, so that the deadlines of the documents before an edit are missing."""
 
+    def plus(self, other: OpenDeadlines | None) -> OpenDeadlines:
+        """The deadlines of an account, with those of further subscriptions."""
+        if other is None:
+            return self
+        return OpenDeadlines(
+            self.open + other.open,
+            min(filter(None, (self.next_due, other.next_due)), default=None),
+            tuple(dict.fromkeys((*self.held, *other.held))),
+            by_subscription={**self.by_subscription, **other.by_subscription},
+            is_estimate=self.is_estimate,
+            is_rebuilding=self.is_rebuilding or other.is_rebuilding,
+        )
+
 
 class Timekeeper:
     """Converts the service's uptime and the progress of its sources into the event time of each stream set.

@@ -59,7 +59,8 @@ class Ledger:
         """Whether its rule has changed, so that another object takes its place."""
         self._store = account.store
         self._streams = [side.stream and account.scope.stored_stream(side.stream) for side in rule.selections]
-        meaning = (known.subscription.query, self.reader.queries, account.scope.streams, account.settings.time_zone)
+        cost_limit = account.owner.budget().limits.cost_limit  # with a higher limit, it can read more documents
+        meaning = (known.subscription.query, self.reader.queries, account.scope.streams, self.terms.zone, cost_limit)
         self._meaning = zlib.crc32(repr(meaning).encode()) + 1
 
     @property

@@ -30,6 +30,8 @@ class InvoiceState(NamedTuple):
     """Whether it is not watched because its deadline had passed when it was included."""
     is_replaced: bool = False
     """Whether another document is the version that counts."""
+    is_doubtful: bool = False
+    """Whether a document that may have paid it could not be read."""
 
 
 class PaidInvoices(NamedTuple):
@@ -55,16 +57,19 @@ def invoice_states(ledger: Ledger, documents: Sequence[StoredDocument]) -> dict[
     if ledger.is_rebuilding:
         return dict.fromkeys(own, InvoiceState(None))
     samples = {document.number for document in documents if document.is_sample}
+    unreadable_at = ledger.head.unreadable_at
     found = {}
     for number, version in own.items():
         if (state := latest.get(version.latest or 0)) is not None and state.balance is not None:
+            balance = Balance.of(state.balance)
             found[number] = InvoiceState(
-                Balance.of(state.balance),
+                balance,
                 state.report_at,
                 state.is_watched,
                 is_reported=state.reported_return is not None,
                 was_overdue=not state.is_watched and ledger.head.included_at is not None,
                 is_replaced=state.document != number and number not in samples,
+                is_doubtful=unreadable_at is not None and unreadable_at >= balance.start - ledger.terms.earlier,
             )
     return found
 
