@@ -8,8 +8,9 @@ import sqlalchemy as sa
 
 from sardonyx.service.console import alerts
 from sardonyx.service.joins.time import timekeeper
-from sardonyx.service.rules import reply_search, settled_invoices, unanswered
+from sardonyx.service.rules import reply_search, unanswered
 from sardonyx.store import tables
+from tests.console.books import STREAMS, UNPAID, books
 from tests.console.forms import Form
 from tests.console.ledger import entry, invoice, part, statement, transaction
 from tests.console.orders import UNSHIPPED, publish, texts
@@ -20,76 +21,14 @@ from tests.service.conftest import stop_jobs
 from tests.service.documents.conftest import exported, names, upload
 from tests.service.tenants.conftest import on_both, site
 
-__all__ = ["mailbox", "site"]
+__all__ = ["books", "mailbox", "site"]
 
-UNPAID = "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days"
 NOT_PAID_TO_US = "/alerts/new?stream=ubl&profile=ubl&finished=Not paid by the customer after 30 days"
-STREAMS = {name: {"profile": name, "clock": "arrival", "keep_days": None} for name in ("ubl", "camt")}
-
-
-class Books:
-    """A service with invoices and bank statements, whose time the test moves."""
-
-    def __init__(self, site, clock):
-        self.site = site
-        self.clock = clock
-        self.settings = {}
-        self.key = None
-
-    def start(self, **settings):
-        self.settings |= settings
-        self.operator = self.site.start(self.clock, streams=STREAMS, publisher_retry_seconds=1, **self.settings)
-        self.user = self.operator
-
-    def become(self, tenant):
-        if tenant:
-            self.user = self.site.tenant(tenant, list(STREAMS), publish_streams=list(STREAMS))
-
-    def restart(self):
-        user = self.user
-        self.start()
-        self.user = user
-
-    def save(self, link=UNPAID, **changes):
-        Form(self.user, link).save(**{"window": 30, "unit": "min", "name": "unpaid"} | changes)
-
-    def wait(self, minutes=0):
-        while self.site.service.stages.joins.rebuild():
-            pass
-        for step in (0, minutes, 0):
-            self.site.client.portal.call(self.clock.move, timedelta(minutes=step))
-            self.site.client.portal.call(self.site.service.fire_deadlines)
-
-    def send(self, *numbers):
-        self.user.publish_many("ubl", {number: invoice(number) for number in numbers})
-
-    def pay(self, *numbers, **options):
-        name = "-".join(numbers)
-        self.user.publish("camt", name, statement(name, *(entry(transaction(text), **options) for text in numbers)))
-
-    def states(self):
-        return {row["Invoice"]: row.get("Reply status") for row in exported(self.user, "stream=ubl")}
-
-    def reported(self):
-        told = self.user.get("/v1/notifications?subscription_id=unpaid")
-        return [notification["summary"].split()[6] for notification in told]
-
-    def first_page(self):
-        return [text[1:] for text in texts(self.user, "/", "//*[@id = 'unanswered']/li")]
-
-
-@pytest.fixture
-def books(site, tmp_path, monkeypatch):
-    stop_jobs(monkeypatch, "rebuilding joins")
-    with simulated(tmp_path, monkeypatch, []) as week, site.running:
-        monkeypatch.setattr(timekeeper, "_MIN_DOWNTIME", timedelta(days=100))
-        yield Books(site, week.clock)
 
 
 @on_both
 @pytest.mark.parametrize("tenant", [None, "acme"])
-def test_the_first_page_counts_the_reported_invoices_until_they_are_paid(books, site, tenant, monkeypatch):
-    monkeypatch.setattr(unanswered, "_AT_A_TIME", 2)
+def test_the_first_page_counts_the_reported_invoices_until_they_are_paid(books, site, tenant):
     books.start()
     stranger = site.tenant("other", list(STREAMS))
     books.become(tenant)
@@ -115,9 +54,11 @@ def test_the_first_page_counts_the_reported_invoices_until_they_are_paid(books, 
     assert (names(stranger, query), "unanswered" in stranger.get("/")) == ([], False)
 
     books.user.ok("POST", "/remove-subscription/unpaid")
+    books.wait()
     site.client.portal.call(site.service.tidy)
     with site.service.store.reading() as connection:
-        assert connection.execute(tables.reported_request.select()).all() == []
+        for table in (tables.reported_request, tables.ledger, tables.ledger_entry, tables.invoice_balance):
+            assert connection.execute(table.select()).all() == []
 
 
 def test_a_count_says_when_its_search_is_unfinished_and_each_page_continues_it(site):
@@ -156,14 +97,14 @@ def test_a_request_is_counted_only_while_the_edited_rule_takes_it_for_one(site):
 
 def test_second_alerts_are_on_the_page_of_their_rule(books):
     books.start()
-    books.save()
-    assert len(texts(books.user, "/subscriptions/unpaid", "//*[@aria-labelledby = 'second-alerts']//li")) == 3
-    assert texts(books.user, "/?q=returned", "//a[@class = 'name']") == ["unpaid"]
+    books.save("/alerts/new?stream=ubl&kind=absence", direction="-", key="$Number", reply_key="$Payment reference")
+    assert len(texts(books.user, "/subscriptions/unpaid", "//*[@aria-labelledby = 'second-alerts']//li")) == 1
+    assert texts(books.user, "/?q=twice", "//a[@class = 'name']") == ["unpaid"]
     assert texts(books.user, "/documents", "//optgroup/option") == ["unpaid"]
     books.user.ok("POST", "/v1/subscriptions/unpaid/pause")
     assert "second alert: differs from its first alert" in books.user.get("/")
     books.user.ok("DELETE", "/v1/subscriptions/unpaid")
-    assert len(texts(books.user, "/", "//a[@class = 'name']")) == 3
+    assert len(texts(books.user, "/", "//a[@class = 'name']")) == 1
 
 
 @on_both
@@ -176,7 +117,6 @@ def test_included_samples_stay_through_edits_pauses_and_restarts(books, site, te
     books.wait(10)
     form = Form(books.user, UNPAID)
     assert "The last 5 documents, among them 5 samples," in form.text()
-    assert form.text("label[input/@id = 'replay']") == "Include the uploaded samples"
     books.save(replay="yes", address="ana@example.org")
     upload(books.user, invoice("later"))
     expected = {"R-1": "paid", "R-2": "waiting", "R-3": "waiting", "later": ""}
@@ -236,7 +176,7 @@ def test_samples_count_only_where_they_are_included_and_until_they_are_removed(b
     stranger = site.tenant("other", list(STREAMS))
     upload(books.user, invoice("R-1"))
     books.save(replay="yes")
-    books.save(name="unticked")
+    books.save(name="unticked", replay="")
     Form(stranger, UNPAID).save(replay="yes", name="unpaid")
     fields = {name: books.user.get("/v1/subscriptions/unpaid")[name] for name in ("query", "language", "namespaces")}
     books.user.ok("PUT", "/v1/subscriptions/by-api?replay=true", fields)
@@ -283,25 +223,24 @@ def test_a_stream_has_one_direction_of_payment(books, site, monkeypatch):
     Form(books.user, "/alerts/new?alert=both").save(window=14)
 
 
-def test_an_invoice_and_its_transaction_link_to_each_other(books, monkeypatch):
-    monkeypatch.setattr(settled_invoices, "_AT_A_TIME", 2)
+def test_an_invoice_and_its_transaction_link_to_each_other(books):
     books.start()
     upload(books.user, invoice("10002"))
     books.save(replay="yes")
     books.send("10007", "10008", "10009")
     text = "Kd.-Nr. 10007 Re.-Nr. 10002 <b>"
     unnamed = entry(more="<AddtlNtryInf>Giro 10008</AddtlNtryInf><BookgDt><Dt>2026-05-03</Dt></BookgDt>")
-    books.user.publish("camt", "s", statement("s", entry(transaction(text), amount="150.00"), unnamed))
+    books.user.publish("camt", "s", statement("s", entry(transaction(text), amount="250.00"), unnamed))
     assert texts(books.user, "/streams/camt/documents/s", "//*[@class = 'settled']//li/*") == [
         "Invoice 10008 from Paper Mill: 100.00 EUR",
         "100.00 EUR, booked on 2026-05-03: Giro 10008",
         "Invoice 10007 from Paper Mill: 100.00 EUR",
-        f"150.00 EUR: {text}",
+        f"100.00 EUR in a transaction of 250.00 EUR: {text}",
         "Invoice 10002 from Paper Mill: 100.00 EUR",
-        f"150.00 EUR: {text}",
+        f"100.00 EUR in a transaction of 250.00 EUR: {text}",
     ]
     page = Form(books.user, "/streams/ubl/documents/10007")
-    assert page.text("*[@class = 'payment']").startswith(f"150.00 EUR: {text} Bank message s")
+    assert page.text("*[@class = 'payment']").startswith(f"100.00 EUR in a transaction of 250.00 EUR: {text} Bank message s")
     path, _, anchor = page.page.xpath("string(//*[@class = 'payment']/a/@href)").partition("#")
     assert texts(books.user, quote(path), f"//*[@id = '{anchor}']/a") == ["Invoice 10007 from Paper Mill: 100.00 EUR"]
     assert texts(books.user, "/documents?stream=camt", "//td[@class = 'outcome']") == ["○read for payments"]

@@ -1,10 +1,8 @@
 """The rule for missing payments, and the other rules that profiles offer ready-made."""
 
-import csv
-import io
 import re
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -15,21 +13,17 @@ from sardonyx import Broker, Document
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts import notices
-from sardonyx.service.rules.rule import Rule, Selection
-from sardonyx.service.rules.vocabulary import Vocabulary
+from sardonyx.service.rules.rule import Rule
 from tests.console.forms import Form
 from tests.console.ledger import OWN_ACCOUNT, entry, in_parts, invoice, part, statement, transaction
+from tests.console.settling import BANK, CAMT, START, UBL, UNPAID, settler
 from tests.service.added_feeds.conftest import site, until
 from tests.service.channels.conftest import mailbox
+from tests.service.documents.conftest import exported
 from tests.support.shared_data import DATA, needs_data
 
-__all__ = ["mailbox", "site"]
+__all__ = ["mailbox", "settler", "site"]
 
-START = datetime(2026, 5, 1, tzinfo=UTC)
-UBL, CAMT = Profile.load("ubl"), Profile.load("camt")
-BANK = Selection("", "camt", vocabulary=Vocabulary.of(CAMT), type="payment")
-INVOICES = Selection("", "ubl", vocabulary=Vocabulary.of(UBL), type="payable invoice")
-UNPAID = Rule("absence", INVOICES, BANK, "30", earlier="30", direction="outgoing")
 ACCOUNT, NAMED = "XX12 3456 0000 7890", transaction("Invoice R-1")
 MARKER = "<RmtInf><Strd><AddtlRmtInf>?REJECT?0</AddtlRmtInf></Strd></RmtInf>"
 RETURNED = transaction("R-1", more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>")
@@ -66,6 +60,7 @@ PAID = {
     "a number in indented lines": entry(lines("Paper and envelopes, your invoice R-", "1", indent="\n  ")),
     "a number that ends a full line": entry(lines("Paper and envelopes, invoice no R-1", "Thank you")),
     "several invoices": entry(transaction("R-2, R-1"), amount="100.01"),
+    "instalments": entry(NAMED, amount="50") * 2,
     "one of a batch": entry(own_amount("5.00", "R-2"), own_amount("100"), amount="105"),
     "the same account": entry(transaction("R-1", account="xx12345600007890")),
     "its national number": entry(transaction("R-1", account="345600007890").replace("IBAN>", "Othr>").replace(
@@ -83,7 +78,6 @@ NOT_PAID = {
     "an id beside a text": entry(transaction("Rent", end_to_end="R-1")),
     "short lines that would form the number": entry(lines("Shelf R", "-1 box")),
     "a part": entry(NAMED, amount="99.99"),
-    "instalments": entry(NAMED, amount="50") * 2,
     "a part in a batch": entry(own_amount("5.00"), own_amount("100", "R-2"), amount="105"),
     "a batch without amounts": entry(NAMED, transaction("R-2"), amount="105"),
     "a part with fees": entry(instructed("95.00", "EUR"), amount="105.00"),
@@ -99,13 +93,11 @@ NOT_PAID = {
 
 
 @pytest.mark.parametrize("syntax", ["ubl", "cii"])
-def test_a_payment_settles_an_invoice_as_a_bookkeeper_expects(syntax):
+def test_a_payment_settles_an_invoice_as_a_bookkeeper_expects(syntax, settler):
     bill = invoice("R-1", reference="RF471004", accounts=["XX00OTHER", ACCOUNT], syntax=syntax)
     cases = (PAID | NOT_PAID).items()
-    reported = {name: answers(UNPAID, ("ubl", bill), ("camt", statement("s", booked))) for name, booked in cases}
-    assert {name: [absence.key for absence in found] for name, found in reported.items() if found} == {
-        name: [("R-1",)] for name in NOT_PAID
-    }
+    unpaid = [name for name, booked in cases if settler.unpaid(UNPAID, ("ubl", bill), ("camt", statement("s", booked)))]
+    assert unpaid == list(NOT_PAID)
 
 
 BELGIAN = "+++090/9337/55493+++"
@@ -152,17 +144,15 @@ NOT_PAID_IN_STRUCTURED_FORM = {
 
 
 @pytest.mark.parametrize("syntax", ["ubl", "cii"])
-def test_structured_references_and_the_amounts_of_parts_count(syntax, caplog):
+def test_structured_references_and_the_amounts_of_parts_count(syntax, settler, caplog):
     bill = ("ubl", invoice(NUMBER, reference=BELGIAN, accounts=[ACCOUNT], syntax=syntax))
     cases = (PAID_IN_STRUCTURED_FORM | NOT_PAID_IN_STRUCTURED_FORM).items()
-    reported = {name: answers(UNPAID, bill, ("camt", statement("s", booked))) for name, booked in cases}
-    assert {name: [absence.key for absence in found] for name, found in reported.items() if found} == {
-        name: [(NUMBER,)] for name in NOT_PAID_IN_STRUCTURED_FORM
-    }
+    unpaid = [name for name, booked in cases if settler.unpaid(UNPAID, bill, ("camt", statement("s", booked)))]
+    assert unpaid == list(NOT_PAID_IN_STRUCTURED_FORM)
     assert not caplog.records
 
 
-def test_the_spellings_in_the_guide_count_as_it_says():
+def test_the_spellings_in_the_guide_count_as_it_says(settler):
     guide = (Path(__file__).parents[2] / "docs" / "guides" / "invoices.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| the (number|payment reference) `(.+?)` \| (.+?) \| (.+?) \| (.+?) \|$", guide, re.MULTILINE)
     assert len(rows) == 6
@@ -171,37 +161,29 @@ def test_the_spellings_in_the_guide_count_as_it_says():
         for alarms, column in enumerate(columns):
             for text in re.findall("`(.+?)`", column):
                 details = transaction(text) if place == "a text" else transaction(structured=text)
-                assert len(answers(UNPAID, bill, ("camt", statement("s", entry(details))))) == alarms, text
-
-
-def test_a_saved_rule_still_compares_the_whole_payment_and_the_punctuation():
-    rule = replace(UNPAID, ignores_structured_forms=True)
-    bill = ("ubl", invoice(NUMBER, reference=BELGIAN))
-    cases = (PAID_IN_STRUCTURED_FORM["without punctuation"], NOT_PAID_IN_STRUCTURED_FORM["the same by its number"])
-    assert [len(answers(rule, bill, ("camt", statement("s", booked)))) for booked in cases] == [1, 0]
+                assert len(settler.unpaid(UNPAID, bill, ("camt", statement("s", entry(details))))) == alarms, text
 
 
 @needs_data
-def test_real_amounts_of_parts():
+def test_real_amounts_of_parts(settler):
     """The first two were paid in full, in transfers that set off credit notes."""
     bank = ("camt", (DATA / "docs" / "iso20022" / "FI_camt_054_sample.xml.xml").read_bytes())
     asked = {"3900": "2500", "RF78 1234 5": "3500", "43216": "100.01", "12344": "600"}
     bills = [("ubl", invoice(f"for {text}", amount, reference=text)) for text, amount in asked.items()]
-    reported = answers(replace(UNPAID, direction="incoming"), *bills, bank)
-    assert sorted(absence.key[0] for absence in reported) == ["for 12344", "for 43216"]
+    assert settler.unpaid(replace(UNPAID, direction="incoming"), *bills, bank) == ["for 12344", "for 43216"]
 
 
-def test_a_discount_is_rounded_in_the_payers_favour():
+def test_a_discount_is_rounded_in_the_payers_favour(settler):
     rule, bill = replace(UNPAID, discount="2"), ("ubl", invoice("R-1", "33.33"))
     amounts = ("32.65", "32.66", "33.33")
-    assert [len(answers(rule, bill, ("camt", statement("s", entry(NAMED, amount=it))))) for it in amounts] == [1, 0, 0]
+    assert [len(settler.unpaid(rule, bill, ("camt", statement("s", entry(NAMED, amount=it))))) for it in amounts] == [1, 0, 0]
 
 
-def test_a_customer_pays_into_the_account_of_the_statement():
+def test_a_customer_pays_into_the_account_of_the_statement(settler):
     rule = replace(UNPAID, direction="incoming")
     credit, debit = (("camt", statement("s", entry(NAMED, direction=way))) for way in ("CRDT", "DBIT"))
     cases = (([], credit), ([OWN_ACCOUNT], credit), ([ACCOUNT], credit), ([], debit))
-    assert [len(answers(rule, ("ubl", invoice("R-1", accounts=named)), bank)) for named, bank in cases] == [0, 0, 1, 1]
+    assert [len(settler.unpaid(rule, ("ubl", invoice("R-1", accounts=named)), bank)) for named, bank in cases] == [0, 0, 1, 1]
 
 
 def test_returns_are_found_in_the_opposite_direction():
@@ -219,13 +201,13 @@ def test_returns_are_found_in_the_opposite_direction():
 
 
 @needs_data
-def test_real_remittance_texts_and_returns():
+def test_real_remittance_texts_and_returns(settler):
     files = sorted((DATA / "docs" / "iso20022").glob("*camt*.xml"))
     bank = [("camt", file.read_bytes()) for file in files]
     numbers = {"123": "1000.01", "321": "10", "3900": "2000.02", "12": "1", "2009": "1", "32": "1"}
     bills = [("ubl", invoice(number, amount)) for number, amount in numbers.items()]
     bills += [("ubl", invoice("Q-1", "200", "CHF", reference="12 00000 00000 23447 89432 16899"))]
-    assert sorted(absence.key[0] for absence in answers(UNPAID, *bills, *bank)) == ["12", "2009", "32"]
+    assert settler.unpaid(UNPAID, *bills, *bank) == ["12", "2009", "32"]
     returns = answers(Rule("filter", BANK, direction="outgoing"), *bank)
     with_returns = [str(at) for at, file in enumerate(files) if "returns" in file.name]
     assert [match.document_id for match in returns] == with_returns
@@ -250,23 +232,24 @@ def test_each_finished_rule_needs_only_an_address(site, mailbox, is_tenant):
             assert Form(user, f"/alerts/new?{urlencode({'alert': found['subscription_id']})}").query == found["query"]
             queries.add(found["query"])
         user.ok("POST", f"/remove-subscription/{title}")  # a stream has one direction of payment
-    assert len(queries) == len(links) + 4  # two alerts for returns, and two queries for shared references
+    assert len(queries) == len(links)
 
 
 def test_the_reader_is_told_which_payments_came_back(site, mailbox):
     user = site.start(channels={"mail": {"url": mailbox.url()}})
     form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
     assert "No bank statement was found in the stream camt" in form.text()
-    form.save(address="ana@example.org", discount="2,5 %")
+    form.save(discount="2,5 %")
     page = user.get("/subscriptions/Unpaid after 30 days")
     assert "gets no full payment from us, less 2.5 %" in page
-    assert "Each is compared with the whole payment" in page
+    assert "Instalments add up" in page
+    Form(user, offered(user, {"b.xml": statement("b", entry(NAMED))})["Our payment came back"]).save(address="ana@example.org")
     back = entry(RETURNED, direction="CRDT", amount="161.50")
     user.publish("camt", "s", statement("s", entry(transaction("R-7")), back))
     until(lambda: mailbox.mails)
     assert all(line in mailbox.mails[0].html for line in ("Returned: 161.50", "Text: R-1", "Reason: AC04"))
     assert "R-7" not in mailbox.mails[0].html
-    assert mailbox.mails[0]["Subject"].startswith("Returned payment from us: Bank message s")
+    assert mailbox.mails[0]["Subject"].startswith("Our payment came back: Bank message s")
 
 
 def test_a_rule_over_equal_fields_keeps_its_query_and_offers_the_better_rule(site):
@@ -284,114 +267,13 @@ def test_a_rule_over_equal_fields_keeps_its_query_and_offers_the_better_rule(sit
     )
     better.save()
     assert "better rule" not in user.get("/subscriptions/old")
-    assert user.get("/v1/subscriptions/old~second-alert")["display_name"] == "Returned payment from us"
-
-
-def test_an_invoice_is_returned_until_it_is_paid_again(site):
-    def states(*entries):
-        name = str(len(user.get("/v1/documents")))
-        user.publish("camt", name, statement(name, *entries))
-        rows = csv.DictReader(io.StringIO(user.get("/documents.csv?stream=ubl")))
-        return [row["Reply status"] for row in sorted(rows, key=lambda row: row["Document id"])]
-
-    def back(amount, account):
-        reason = "<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>"
-        return entry(
-            transaction("RETOUR", end_to_end="R-1", account=account, more=reason), amount=amount, direction="CRDT"
-        )
-
-    user = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
-    Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
-    user.publish_many("ubl", {account: invoice("R-1", accounts=[account]) for account in ("XX11", "XX22")})
-    first, second = (entry(transaction("R-1", account=account)) for account in ("XX11", "XX22"))
-    assert states(first, back("10", "XX11"), back("100", "XX33")) == ["paid", "waiting"]
-    assert states(second, back("100", "XX22")) == ["paid", "returned"]
-    assert states(second) == ["paid", "paid"]
-    assert states(back("95", "XX22")) == ["paid", "returned"]  # less the bank's fees
-    assert states(back("100", OWN_ACCOUNT)) == ["returned", "returned"]  # with swapped parties
-
-
-def test_the_days_of_booking_decide_whether_an_invoice_is_returned(site):
-    def booked(day, details, **options):
-        return entry(details, more=f"<BookgDt><Dt>2026-05-{day:02}</Dt></BookgDt>", **options)
-
-    def paid(day, number):
-        return booked(day, transaction(number, end_to_end=f"id{number[2:]}"))
-
-    def back(day, text="RETOUR", **options):
-        details = transaction(text, more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>", end_to_end=options.pop("id", "?"))
-        return booked(day, details, direction="CRDT", **options)
-
-    messages = {
-        "only its id": ([paid(1, "R-0")], [back(2, id="id0")]),
-        "its id with another amount": ([paid(1, "R-1")], [back(2, id="id1", amount="7.00")]),
-        "the return comes first": ([back(2, "R-2")], [paid(1, "R-2")]),
-        "the payment is reported again": ([paid(1, "R-3")], [back(2, "R-3")], [paid(1, "R-3")]),
-        "the return is reported again": ([paid(1, "R-4")], [back(2, "R-4"), paid(2, "R-4")], [back(2, "R-4")]),
-        "one of two payments": ([paid(1, "R-5"), paid(2, "R-5")], [back(3, "R-5", id="id5")]),
-        "an unseen payment came back": ([back(2, "R-6")], [paid(3, "R-6")]),
-        "an old payment of a standing order": ([paid(1, "R-7")], [back(29, id="id7")]),
-        "a return before the payment": ([back(1, id="id8")], [paid(2, "R-8")]),
-    }
-    user = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
-    Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
-    user.publish_many("ubl", {case: invoice(f"R-{number}") for number, case in enumerate(messages)})
-    all_entries = (entries for of_case in messages.values() for entries in of_case)
-    user.publish_many("camt", {f"s{at}": statement(f"s{at}", *entries) for at, entries in enumerate(all_entries)})
-    rows = csv.DictReader(io.StringIO(user.get("/documents.csv?stream=ubl")))
-    returned = {"only its id", "the return comes first", "the payment is reported again"}
-    assert {row["Document id"]: row["Reply status"] for row in rows} == {
-        case: "returned" if case in returned else "paid" for case in messages
-    }
-
-
-@pytest.mark.parametrize("syntax", ["ubl", "cii"])
-def test_the_reader_is_told_of_invoices_that_one_payment_would_settle(site, mailbox, syntax):
-    bills = [
-        *({"number": f"M-{month}", "reference": "Tenant 7", "accounts": ["XX11"]} for month in (1, 2, 3)),
-        *({"number": "1001", "supplier": name} for name in ("Mill", "Press")),
-        *({"number": "1002", "reference": "1002", "accounts": [account]} for account in ("XX11", "XX22")),
-        *({"number": number, "reference": " ", "accounts": ["XX11"]} for number in ("1003", "1004")),
-        {"number": "1005", "reference": "1005"},
-        *({"number": "1006", "accounts": accounts} for accounts in (["XX11"], [])),
-        *({"number": number, "reference": text} for number, text in (("1007", "RF1"), ("1008", "rf1"))),
-        {"number": "1009", "accounts": ["XX11"]},
-        {"number": "1010", "reference": "1009", "accounts": ["XX11"]},
-        {"number": "R-11", "reference": "r-11"},
-    ]
-    shared = [f"Reference {key} is" for key in ("tenant 7", "1001", "1002", "1006", "rf1", "1009")]
-    user = site.start(channels={"mail": {"url": mailbox.url(), "tenants": ["*"]}}, broker={"joins": {"grace": 0}})
-    form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
-    form.save(address="ana@example.org", name="unpaid")
-    user.publish_many("ubl", {str(at): invoice(**bill, syntax=syntax) for at, bill in enumerate(bills)})
-    until(lambda: all(any(key in mail.html for mail in mailbox.mails) for key in shared))
-    assert len(user.told("unpaid~third-alert")) == len(shared)
-    assert "Same Reference twice: check the payments by hand" in mailbox.mails[0].html
-    user.ok("POST", "/pause-subscription/unpaid")
-    assert [found["paused"] for found in user.get("/v1/subscriptions")] == [True] * 4
-
-
-@pytest.mark.parametrize("syntax", ["ubl", "cii"])
-def test_the_reader_is_told_of_one_payment_reference_in_two_spellings(site, mailbox, syntax):
-    references = ["RF47 1004", "rf47 1004", "000", "-", "", "", BELGIAN, BOOKED]
-    bills = [invoice(f"R-{at}", reference=text, syntax=syntax) for at, text in enumerate(references)]
-    bills = [*(invoice(number, syntax=syntax) for number in ("2026-1-18", "2026-11-8")), *bills]
-    user = site.start(channels={"mail": {"url": mailbox.url()}}, broker={"joins": {"grace": 0}})
-    form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
-    form.save(address="ana@example.org", name="unpaid")
-    user.publish_many("ubl", {str(at): bill for at, bill in enumerate(bills)})
-    until(lambda: any("Same Payment reference in two spellings" in mail.html for mail in mailbox.mails))
-    assert (user.told("unpaid~third-alert"), user.told("unpaid~fourth-alert")) == (["3"], ["9"])
-    (told,) = user.get("/v1/notifications?subscription_id=unpaid~fourth-alert")
-    assert told["summary"].startswith("Count of different spellings for Payment reference 90933755493 is 2")
-    assert 'class="hint"' not in user.get("/subscriptions/unpaid~fourth-alert")
-    assert "better rule" not in user.get("/subscriptions/unpaid")
+    assert [found["subscription_id"] for found in user.get("/v1/subscriptions")] == ["old"]
 
 
 def test_the_states_of_invoices_follow_the_parts_of_a_payment_and_of_its_return(site):
     def states(name, booked):
         user.publish("camt", name, statement(name, booked))
-        rows = csv.DictReader(io.StringIO(user.get("/documents.csv?stream=ubl")))
+        rows = exported(user, "stream=ubl")
         return [row["Reply status"] for row in sorted(rows, key=lambda row: row["Document id"])]
 
     user = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
@@ -400,7 +282,7 @@ def test_the_states_of_invoices_follow_the_parts_of_a_payment_and_of_its_return(
     parts = (part("100", reference=BOOKED), part("40", number="R-2"), CREDIT_NOTE)
     assert states("paid", entry(in_parts(*parts), amount="110")) == ["paid", "waiting"]
     back = in_parts(*parts, more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>")
-    assert states("back", entry(back, amount="110", direction="CRDT")) == ["returned", "waiting"]
+    assert states("back", entry(back, amount="110", direction="CRDT")) == ["returned", "returned"]
 
 
 def test_an_overdraft_is_found_in_the_last_balance_that_a_bank_states(site):

@@ -9,6 +9,7 @@ from sardonyx.service.joins import joins as joins_module
 from sardonyx.service.joins.time import deadline_counts, timekeeper
 from sardonyx.service.rules import request_states
 from sardonyx.store import tables
+from sardonyx.service.rules.invoices import keeper
 from tests.console.bookkeeping import payment
 from tests.console.forms import Form
 from tests.console.ledger import entry, invoice, statement, transaction
@@ -99,10 +100,8 @@ def test_the_pages_of_the_finished_rule_during_and_after_its_replays(site, tmp_p
             told[0],
         )
 
-    monkeypatch.setattr(joins_module, "_REBUILD_SECONDS", 0)
-    stop_jobs(monkeypatch, "rebuilding joins")
+    monkeypatch.setattr(keeper, "_PAGE_SECONDS", 0)
     with simulated(tmp_path, monkeypatch, []) as week, site.running:
-        monkeypatch.setattr(timekeeper, "_MIN_DOWNTIME", timedelta(days=1))
         streams = {name: {"profile": name, "clock": "arrival", "keep_days": None} for name in ("ubl", "camt")}
         user = site.start(week.clock, streams=streams)
         user.publish("ubl", "R-1", invoice("R-1"))
@@ -112,11 +111,11 @@ def test_the_pages_of_the_finished_rule_during_and_after_its_replays(site, tmp_p
         form = Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days")
         assert form.page.xpath("//input[@id = 'replay'][not(ancestor::details)]")
         form.save(window=30, unit="min", name="unpaid", safeguard="")
-        assert shown() == (["unknown", "paid", "unknown"], 0, True)
+        assert shown() == (["unknown"] * 3, 0, True)
         wait(0)
         assert shown() == (["overdue", "paid", "waiting"], 1, False)
         Form(user, "/alerts/new?alert=unpaid").save(window=35)
-        assert shown() == (["unknown", "paid", "unknown"], 0, True)
+        assert shown() == (["unknown"] * 3, 1, True)
         wait(0)
         assert shown() == (["overdue", "paid", "waiting"], 1, False)
         wait(40)
@@ -255,10 +254,10 @@ def test_all_counts_of_open_deadlines_agree(site, monkeypatch):
     assert texts(user, "/health", "//a[contains(., 'open deadline')]/strong") == ["about 3"]
 
 
-def test_a_statement_over_the_quota_neither_pays_invoices_nor_suspends_the_alert(site, tmp_path, monkeypatch):
+def test_a_statement_over_the_quota_makes_alarms_uncertain_until_the_quota_is_raised(site, tmp_path, monkeypatch):
     statements = {
         "before": [entry(transaction("R-1"))],
-        "large": [entry(transaction(f"X-{number}")) for number in range(600)],
+        "large": [entry(transaction(f"X-{number}" if number else "R-3")) for number in range(600)],
         "after": [entry(transaction("R-2"))],
     }
     with simulated(tmp_path, monkeypatch, []) as week, site.running:
@@ -271,30 +270,17 @@ def test_a_statement_over_the_quota_neither_pays_invoices_nor_suspends_the_alert
         operator.publish_many("ubl", {f"R-{number}": invoice(f"R-{number}") for number in range(1, 7)})
         for name, entries in statements.items():
             operator.publish("camt", name, statement(name, *entries))
-        assert [word for _, word in sorted(states(user, "ubl").items())] == 2 * ["paid"] + 4 * ["unknown"]
+        assert [word for _, word in sorted(states(user, "ubl").items())] == 2 * ["paid"] + 4 * ["waiting"]
+        assert "could not be read" in user.get("/streams/ubl/documents/R-3")
+        assert "It has left out “large”" in user.get("/health")
         site.client.portal.call(week.clock.move, timedelta(hours=2))
         site.client.portal.call(site.service.fire_deadlines)
-        undecided = {letter["document_id"] for letter in user.get("/v1/dead-letters")}
-        assert undecided == {"large", "R-3", "R-4", "R-5", "R-6"}
-        assert [found["suspended_at"] for found in user.get("/v1/subscriptions")] == [None] * 4
-
-
-def test_returns_and_payments_keep_their_order_around_statements_over_the_quota(site):
-    def state(*entries):
-        name = str(len(operator.get("/v1/documents")))
-        operator.publish("camt", name, statement(name, *entries))
-        return states(user, "ubl")["R-1"]
-
-    def back(text):
-        return entry(transaction(text, more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>"), direction="CRDT")
-
-    operator = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
-    user = site.tenant("acme", ["ubl", "camt"], cost_limit=200_000)
-    Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
-    operator.publish("ubl", "R-1", invoice("R-1"))
-    paid, other = entry(transaction("R-1")), entry(transaction("X-1"))
-    assert [state(paid), state(back("R-1"))] == ["paid", "returned"]
-    assert state(*(entry(transaction(f"X-{number}")) for number in range(600))) == "returned"
-    assert [state(paid), state(back("R-1")), state(other), state(paid)] == ["paid", "returned", "returned", "paid"]
-    assert state(*(back(f"X-{number}") for number in range(600))) == "paid"
-    assert "Not all bank messages could be searched" in user.get("/documents/1")
+        alarms = user.get("/v1/notifications")
+        assert [(alarm["document_id"], alarm["outages"][0]["cause"]) for alarm in alarms] == [
+            (f"R-{number}", "refused") for number in range(3, 7)
+        ]
+        assert [found["suspended_at"] for found in user.get("/v1/subscriptions")] == [None]
+        operator.ok("PUT", "/v1/tenants/acme", {"streams": ["ubl", "camt"], "quotas": {"cost_limit": 50_000_000}})
+        site.client.portal.call(site.service.fire_deadlines)
+        assert [word for _, word in sorted(states(user, "ubl").items())] == 3 * ["paid"] + 3 * ["overdue"]
+        assert len(user.get("/v1/notifications")) == 4

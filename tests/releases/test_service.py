@@ -6,6 +6,7 @@ import lzma
 import sqlite3
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import ANY
 
 import pytest
 
@@ -223,10 +224,15 @@ def test_the_links_of_a_readers_mail_work(tmp_path):
     assert ("large" in mailed, "from the mill" in mailed) == (True, False)
 
 
+def settings_in(rules):
+    """The settings of the rules without their queries, and without second alerts."""
+    return sorted((row["subscription_id"], row["endpoint"], row["paused"]) for row in rules if "~" not in row["subscription_id"])
+
+
 @pytest.mark.parametrize("data", ["data", pytest.param("restored", marks=pytest.mark.soak), "moved"])
 @pytest.mark.parametrize("release", ["cc5db0b", "30c70b4"])
 def test_both_payment_rules_continue(release, data, tmp_path, request, caplog):
-    """They keep their queries and open invoices, as does an edited rule. Samples and a paused rule stay as they are."""
+    """They keep their open invoices, as does an edited rule, and lose their second alerts. Samples stay as they are."""
     fixture = FIXTURES / release / "invoices"
     extract(fixture / "service.tar.xz", tmp_path)
     if data == "restored":
@@ -234,66 +240,64 @@ def test_both_payment_rules_continue(release, data, tmp_path, request, caplog):
     if data == "moved":
         move(invoices, tmp_path / (data := "data"), request)
     expected = json.loads((fixture / "expected.json").read_text())
-    if (release, data) == ("30c70b4", "restored"):
-        # The writer's clock gave this invoice the time of the rule, so a rebuild includes it, in that release too.
-        for moment in ("start", "end"):
-            expected[f"open for 'not paid to us' at the {moment}"].insert(
-                0, [["before the rule"], "2025-05-31T00:00:09Z"]
-            )
-    assert invoices.resume_payments(tmp_path / data, tmp_path / "keys.json") == expected
+    found = invoices.resume_payments(tmp_path / data, tmp_path / "keys.json")
+    assert settings_in(found.pop("rules")) == settings_in(expected.pop("rules"))
+    reported = [(row["subscription_id"], row["document_id"]) for row in found.pop("notifications")]
+    former = [(row["subscription_id"], row["document_id"]) for row in expected.pop("notifications")]
+    # The payment of R-3 comes back, which only a second alert has told in the release.
+    assert sorted(reported) == sorted([("edited", "R-3"), *(row for row in former if "~" not in row[0])])
+    at_the_end = "open for 'unpaid' at the end"
+    assert [row for row in found.pop(at_the_end) if row not in expected[at_the_end]] == [[["R-3"], ANY]]
+    del expected[at_the_end]
+    assert found == expected
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
 def test_a_payment_rule_continues_after_a_month(kind, tmp_path, request):
-    """Its open invoices are reported at their deadlines, and its reported invoices are not reported again."""
+    """Nothing is reported again, and the invoices that the release has taken for paid are reported once."""
     extract(BALANCES / "service.tar.xz", tmp_path)
     url = empty_database(request.getfixturevalue("server")) if kind == "postgresql" else None
     if url:
         sql(url, lzma.decompress((BALANCES / "postgresql.sql.xz").read_bytes()).decode())
-    assert invoices.resume_balances(tmp_path, url) == json.loads((BALANCES / "expected.json").read_text())
+    found = invoices.resume_balances(tmp_path, url)
+    former = json.loads((BALANCES / "expected.json").read_text())["notifications until day 32"]
+    new = [row["document_id"] for row in found["notifications until day 51"] if row not in former]
+    assert len(found["notifications until day 51"]) == len(former) + len(new)
+    wrongly_paid = ["A-12", "A-4", "A-5", "A-8"]
+    assert new == [*wrongly_paid, "B-1 corrected", "B-12", "B-4", "B-5", "B-8"]
+    assert found["mailed on day 32"] == wrongly_paid
+    assert found["mailed on day 51"] == ["B-1", "B-12", "B-4", "B-5", "B-8"]
+    assert [["B-10"], "2025-08-02T00:00:00Z"] in found["open before day 51"]
+    assert [row["subscription_id"] for row in found["rules"]] == ["unpaid"]
 
 
 @pytest.mark.parametrize("release", ["cc5db0b", "30c70b4"])
-def test_the_form_opens_the_payment_rules_and_keeps_their_queries(release, tmp_path):
+def test_the_form_opens_the_payment_rules_and_keeps_their_terms(release, tmp_path):
     fixture = FIXTURES / release / "invoices"
     extract(fixture / "service.tar.xz", tmp_path)
     keys = json.loads((tmp_path / "keys.json").read_text())
     with invoices.serving(tmp_path / "data", keys, invoices.PAYMENTS_RESUMED_S) as session:
+        rules = session.rules()
         for name, direction in {"unpaid": "outgoing", "not paid to us": "incoming"}.items():
             waiting = session.pending(name)
             form = Form(session.operator, f"/alerts/new?alert={name}")
             assert form.values["direction"] == [direction]
             form.save()
             assert session.pending(name) == waiting != []
-        assert session.rules() == json.loads((fixture / "expected.json").read_text())["rules"]
+        assert session.rules() == rules
 
 
-def test_a_payment_rule_reads_structured_forms_only_after_the_better_rule_is_saved(tmp_path):
+def test_a_saved_payment_rule_reads_structured_forms(tmp_path):
     extract(PAYMENTS / "service.tar.xz", tmp_path)
     keys = json.loads((tmp_path / "keys.json").read_text())
     with invoices.serving(tmp_path / "data", keys, invoices.PAYMENTS_RESUMED_S) as session:
-        user = session.operator
-
-        def waiting():
-            return {each["documents"][0] for each in session.pending("unpaid")}
-
         session.publish("ubl", "B-1", ledger.invoice("B-1", reference="+++090/9337/55493+++"))
+        assert ["B-1"] in [each["documents"] for each in session.pending("unpaid")]
         payment = ledger.entry(ledger.transaction(structured="090933755493"))
         session.publish("camt", "second", ledger.statement("second", payment))
-        Form(user, "/alerts/new?alert=unpaid").send(discount="3").save()
-        invoices.wait_for_replay(session, "unpaid")
-        before = waiting()
-        assert "B-1" in before
-        assert user.ask("GET", "/v1/subscriptions/unpaid~fourth-alert").status_code == 404
-        page = Form(user, "/subscriptions/unpaid").page
-        assert "have changed since" not in page.text_content()
-        (link,) = page.xpath("//a[. = 'Review the better rule']/@href")
-        Form(user, link).save()
-        invoices.wait_for_replay(session, "unpaid")
-        assert waiting() == before - {"B-1"} != set()
-        assert "sx:reference" in user.get("/v1/subscriptions/unpaid~fourth-alert")["query"]
-        assert "better rule" not in user.get("/subscriptions/unpaid")
+        assert ["B-1"] not in [each["documents"] for each in session.pending("unpaid")]
+        assert "Review the" not in session.operator.get("/subscriptions/unpaid")
 
 
 @pytest.mark.parametrize(("release", "open_at_the_pause"), [("cc5db0b", []), ("30c70b4", ["R-1"])])
