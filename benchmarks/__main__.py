@@ -42,7 +42,7 @@ BENCHMARKS = {
     "block_lists": "the state and the time of 10,000 joins with their own lists in a block, against one join",
     "optional_conditions": "the state of 10,000 joins with five optional conditions, against joins with all five",
     "text_joins": "joins with keyword searches beside the same filters; their state beside keeping no XML",
-    "payments": "the rule for missing payments: a statement with 100,000 open invoices against 1,000",
+    "payments": "the rule for missing payments: the first page and a statement, with 50,000 invoices against 5,000",
     "totals": "GROUP … HAVING on a key with a million documents, and with thresholds among the totals of 1,000 windows",
     "shapes": "many subscriptions of one shape, of which few match: over 100 shapes, each against the bare parse",
     "alternatives": "rules with nested alternatives or local-name(), beside the plain filters with the same answers",

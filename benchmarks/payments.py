@@ -1,24 +1,47 @@
-"""The console's rule for missing payments: the CPU time of a large statement with few and with many open invoices."""
+"""The console's rule for missing payments: the first page and a statement, with few and with many invoices."""
 
 from __future__ import annotations
 
+import asyncio
 import statistics
+import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import batched
+from pathlib import Path
+
+from anyio.from_thread import BlockingPortal, start_blocking_portal
+from fastapi.testclient import TestClient
 
 from benchmarks.measure import Figure
-from sardonyx import Broker, Document
+from sardonyx import Document
 from sardonyx.profiles import Profile
+from sardonyx.service import Service, ServiceSettings, create_app
+from sardonyx.service.clock import Clock
 from sardonyx.service.rules.rule import Rule, Selection
 from sardonyx.service.rules.vocabulary import Vocabulary
 
 __all__ = ["run"]
 
-_START = datetime(2026, 5, 1, tzinfo=UTC)
 _UBL = "urn:oasis:names:specification:ubl:schema:xsd:"
-_PAID = 300
-"""The invoices that each statement settles. Its other entries name numbers that are not open."""
+_ENTRIES = 100
+"""The transactions of one statement."""
+_UNPAID = 20
+"""One in so many invoices stays unpaid."""
+_STATEMENTS = 5
+_VISITS = 31
+
+
+class _LaterClock(Clock):
+    """The time of this machine, or a later time."""
+
+    ahead = timedelta()
+
+    def now(self) -> datetime:
+        return datetime.now(UTC) + self.ahead
 
 
 def _invoice(number: int) -> Document:
@@ -28,59 +51,85 @@ def _invoice(number: int) -> Document:
         f"<ID>XX00TEST{number % 500:010}</ID></a:PayeeFinancialAccount></a:PaymentMeans><a:LegalMonetaryTotal>"
         "<PayableAmount currencyID='EUR'>100.00</PayableAmount></a:LegalMonetaryTotal></i:Invoice>"
     )
-    return Document(str(number), payload, "ubl", _START)
+    return Document(str(number), payload, "ubl")
 
 
-def _statement(day: int, entries: int, direction: str, *, is_batch: bool) -> Document:
-    """With `is_batch`, one entry has all transactions."""
-    numbers = [*range(day * _PAID, (day + 1) * _PAID), *range(10**6 * (day + 1), 10**6 * (day + 1) + entries - _PAID)]
-    amount = f"<Amt Ccy='EUR'>100.00</Amt><CdtDbtInd>{'DBIT' if direction == 'outgoing' else 'CRDT'}</CdtDbtInd>"
-    details = [
-        f"<TxDtls>{amount}<RltdPties><CdtrAcct><Id><IBAN>XX00TEST{number % 500:010}</IBAN></Id></CdtrAcct></RltdPties>"
-        f"<RmtInf><Ustrd>Invoice R-{number} of 01.05.2026, customer 4711</Ustrd></RmtInf></TxDtls>"
-        for number in numbers
-    ]
+def _statement(numbers: tuple[int, ...]) -> Document:
     booked = "".join(
-        f"<Ntry>{amount}<Sts>BOOK</Sts><NtryDtls>{content}</NtryDtls></Ntry>"
-        for content in (["".join(details)] if is_batch else details)
+        "<Ntry><Amt Ccy='EUR'>100.00</Amt><CdtDbtInd>DBIT</CdtDbtInd><Sts>BOOK</Sts><NtryDtls><TxDtls><RltdPties>"
+        f"<CdtrAcct><Id><IBAN>XX00TEST{number % 500:010}</IBAN></Id></CdtrAcct></RltdPties>"
+        f"<RmtInf><Ustrd>Invoice R-{number} of 01.05.2026</Ustrd></RmtInf></TxDtls></NtryDtls></Ntry>"
+        for number in numbers
     )
     payload = (
         "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:camt.053.001.04'><BkToCstmrStmt><Stmt>"
         f"<Acct><Id><IBAN>XX00TEST0000000001</IBAN></Id></Acct>{booked}</Stmt></BkToCstmrStmt></Document>"
     )
-    return Document(f"day {day}", payload, "camt", _START + timedelta(days=day + 1))
+    return Document(f"from {numbers[0]}", payload, "camt")
 
 
-def _broker(direction: str, invoices: int) -> Broker:
-    ubl, camt, broker = Profile.load("ubl"), Profile.load("camt"), Broker()
-    sides = (
-        Selection("", profile.name, vocabulary=Vocabulary.of(profile), type=name)
-        for profile, name in ((ubl, "payable invoice"), (camt, "payment"))
-    )
-    query = Rule("absence", *sides, window="30", earlier="30", direction=direction).query
-    broker.register("unpaid", query, language="xscl", namespaces=ubl.prefixes() | camt.prefixes())
-    assert not broker.publish_many(map(_invoice, range(invoices))).dead_letters
-    return broker
+class _Books:
+    """A service whose unpaid invoices have all been reported. Its background jobs do not run."""
+
+    def __init__(self, stack: ExitStack, portal: BlockingPortal, invoices: int) -> None:
+        data = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        streams = {name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")}
+        clock = _LaterClock()
+        self._portal = portal
+        self._invoices = invoices
+        self._service = service = Service(ServiceSettings.model_validate({"data": data, "streams": streams}), clock)
+        stack.callback(portal.call, service.close)
+        service._ledgers.start()
+        bills, bank = (
+            Selection("", name, vocabulary=Vocabulary.of(Profile.load(name)), type=kind)
+            for name, kind in (("ubl", "payable invoice"), ("camt", "payment"))
+        )
+        rule = Rule("absence", bills, bank, window="30", earlier="30", direction="outgoing")
+        service.register(rule.subscription(service, "unpaid"))
+        for numbers in batched(range(invoices), _ENTRIES, strict=False):
+            self.publish([*map(_invoice, numbers), _statement(tuple(number for number in numbers if number % _UNPAID))])
+        clock.ahead = timedelta(days=31)
+        self.publish([])
+        key = (data / "key").read_text().strip()
+        self._client = TestClient(create_app(service), headers={"Authorization": f"Bearer {key}"})
+        self._client.portal = portal
+        self.visit()
+
+    def publish(self, documents: list[Document]) -> None:
+        """Publish documents, and let the rule read them."""
+        if documents:
+            self._portal.call(self._service.publish_many, documents)
+        while self._portal.call(asyncio.to_thread, self._service.stages.ledgers.step):
+            pass
+
+    def visit(self) -> None:
+        """Load the first page."""
+        assert f"{self._invoices // _UNPAID:,} reported and unanswered" in self._client.get("/").text
+
+    def add(self, turn: int) -> None:
+        """Publish further invoices, and the statement that pays them."""
+        numbers = tuple(range(10**6 + turn * _ENTRIES, 10**6 + (turn + 1) * _ENTRIES))
+        self.publish([*map(_invoice, numbers), _statement(numbers)])
+
+
+def _seconds(work: Callable[[], None]) -> float:
+    began = time.process_time()
+    work()
+    return time.process_time() - began
 
 
 def run(full: bool) -> Iterator[Figure]:
-    """Three statements of 10,000 transactions, each given to both brokers in turn."""
-    counts, entries = ((1_000, 100_000), 10_000) if full else ((1_000, 10_000), 2_000)
-    for direction, is_batch in (("outgoing", False), ("incoming", False), ("outgoing", True)):
-        brokers, seconds = [_broker(direction, count) for count in counts], ([], [])
-        for day in range(3):
-            statement = _statement(day, entries, direction, is_batch=is_batch)
-            for broker, times in zip(brokers, seconds, strict=True):
-                before, began = broker.stats(), time.process_time()
-                assert not broker.publish(statement).dead_letters
-                times.append(time.process_time() - began)
-        assert [broker.stats()["join_deadlines"] for broker in brokers] == [count - 3 * _PAID for count in counts]
-        growth = {
-            name: (brokers[-1].stats()[name] - before[name]) / entries for name in ("join_work", "join_state_bytes")
+    """The two services take turns, and the medians of their CPU times are compared."""
+    counts = (5_000, 50_000) if full else (500, 5_000)
+    with start_blocking_portal() as portal, ExitStack() as stack:
+        both = [_Books(stack, portal, count) for count in counts]
+        turns = {
+            "the first page": [[_seconds(books.visit) for books in both] for _ in range(_VISITS)],
+            f"{_ENTRIES} new invoices and their statement": [
+                [_seconds(partial(books.add, turn)) for books in both] for turn in range(_STATEMENTS)
+            ],
         }
-        few, many = map(statistics.median, seconds)
-        name = (
-            f"{direction}, in {'one entry' if is_batch else 'separate entries'}: {counts[1]:,} against 1,000 invoices"
-        )
-        details = {"µs for each transaction": 1e6 * few / entries, **growth}
-        yield Figure("payments", name, many / few, "times", 1.2, details=details)
+    for name, seconds in turns.items():
+        few, many = map(statistics.median, zip(*seconds, strict=True))
+        title = f"{name}: {counts[1]:,} against {counts[0]:,} invoices"
+        yield Figure("payments", title, many / few, "times", 1.3, details={"ms with few invoices": 1000 * few})

@@ -20,13 +20,14 @@ from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
-__all__ = ["PAYMENT_RULE_QUERY", "ActiveChanges", "read_active"]
+__all__ = ["IS_PAYMENT_RULE", "PAYMENT_RULE_QUERY", "ActiveChanges", "read_active"]
 
 PAYMENT_RULE_QUERY = (
     "(: The service keeps the balance of each invoice, and reports the unpaid invoices. No document matches this. :)\n"
     "/sardonyx-payment-rule"
 )
 """The query of each rule for missing payments. The comment that follows it has the rule's terms as JSON."""
+IS_PAYMENT_RULE = tables.subscription.c.query.startswith(PAYMENT_RULE_QUERY.partition("\n")[0])
 _TERMS = re.compile(r"\(: rule \w+ (\{.*\}) :\)")
 
 
@@ -75,7 +76,7 @@ def read_active(connection: sa.Connection, since: int, *, skips_plain_filters: b
         streams, paths = [], {}
     absent = sa.union_all(sa.select(gone.subscription_id).where(gone.version > since), outdated)
     removed = connection.scalars(absent).all() if since else []
-    is_ledger = known.query.startswith(PAYMENT_RULE_QUERY.partition("\n")[0]) & (is_active | IS_PAUSED)
+    is_ledger = IS_PAYMENT_RULE & (is_active | IS_PAUSED)
     rules = connection.execute(sa.select(known.subscription_id, known.query).where(known.version > since, is_ledger))
     ledger_streams = {name: _ledger_streams(query) for name, query in rules}
     with closing(as_tables(connection, current, SCHEMA)) as registered:
