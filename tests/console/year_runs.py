@@ -40,7 +40,7 @@ def serving(folder, moment, keep_days=None):
         yield session
         session.wait_for_mail()
         with (folder / "mails.jsonl").open("a", encoding="utf-8") as file:
-            file.writelines(json.dumps(mail.text) + "\n" for mail in session.mailbox.mails)
+            file.writelines(json.dumps(f"{mail['Subject']}\n{mail.text}") + "\n" for mail in session.mailbox.mails)
 
 
 def run_day(session, year, day, actions=()):

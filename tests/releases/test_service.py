@@ -244,11 +244,13 @@ def test_both_payment_rules_continue(release, data, tmp_path, request, caplog):
     assert settings_in(found.pop("rules")) == settings_in(expected.pop("rules"))
     reported = [(row["subscription_id"], row["document_id"]) for row in found.pop("notifications")]
     former = [(row["subscription_id"], row["document_id"]) for row in expected.pop("notifications")]
-    # The payment of R-3 comes back, which only a second alert has told in the release.
-    assert sorted(reported) == sorted([("edited", "R-3"), *(row for row in former if "~" not in row[0])])
+    # One transfer names, and then comes back. The release has taken both for paid.
+    reopened = ["R-3", "R-6"]
+    assert sorted(reported) == sorted([*(("edited", name) for name in reopened), *(row for row in former if "~" not in row[0])])
     at_the_end = "open for 'unpaid' at the end"
-    assert [row for row in found.pop(at_the_end) if row not in expected[at_the_end]] == [[["R-3"], ANY]]
+    assert [row for row in found.pop(at_the_end) if row not in expected[at_the_end]] == [[[name], ANY] for name in reopened]
     del expected[at_the_end]
+    assert found.pop("mailed") == sorted({*expected.pop("mailed"), *reopened})
     assert found == expected
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
 

@@ -23,6 +23,7 @@ from sardonyx.store import samples
 from sardonyx.store.documents import is_storable
 from sardonyx.store.joins import included_samples, join_rebuilds
 from sardonyx.store.service import activity
+from sardonyx.store.service.ledgers import heads
 from sardonyx.store.subscriptions import next_version
 
 __all__ = ["router"]
@@ -32,10 +33,12 @@ _CHOICE = "stream_of:"
 
 
 def _rebuild_joins(connection: Any, removed_samples: Sequence[int]) -> None:
-    """Let the joins that include some samples start again without these."""
+    """Let the joins and ledgers that include some samples start again without these."""
     if names := included_samples.joins_with(connection, removed_samples):
         next_version(connection)  # so that a replay which is running starts again
         join_rebuilds.request(connection, names)
+    if heads.forget_samples(connection, removed_samples):
+        next_version(connection)
 
 
 def router(service: Service, pages: Pages) -> APIRouter:
