@@ -65,6 +65,8 @@ def test_the_mail_the_api_the_page_and_the_export_say_what_is_owed(books, mailbo
         "C-1": ("read for payments", ""),
         "s": ("read for payments", ""),
     }
+    number = books.user.get("/v1/documents?stream=ubl")[-1]["number"]
+    assert f"Its state is “reported”. {sentence}" in books.user.get(f"/try?subscription=unpaid&document={number}")
     assert "never match" not in (page := books.user.get("/subscriptions/unpaid"))
     assert 'class="hint"' not in page
 

@@ -239,7 +239,7 @@ def test_the_reader_is_told_which_payments_came_back(site, mailbox):
     user = site.start(channels={"mail": {"url": mailbox.url()}})
     form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
     assert "No bank statement was found in the stream camt" in form.text()
-    form.save(discount="2,5 %")
+    form.save(address="ana@example.org", discount="2,5 %")
     page = user.get("/subscriptions/Unpaid after 30 days")
     assert "gets no full payment from us, less 2.5 %" in page
     assert "Instalments add up" in page

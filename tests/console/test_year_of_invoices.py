@@ -94,7 +94,7 @@ def check(folder, year, today, running_days, inherited=frozenset(), first_notifi
 @pytest.mark.parametrize("size", [SMALL, pytest.param(FULL, marks=pytest.mark.soak)], ids=["small", "full"])
 def test_a_year_with_a_pause_and_two_kills(size, tmp_path):
     year = Year(*size)
-    paused, resumed, killed = (round(year.last_day * share) for share in (0.42, 0.48, 0.6))
+    paused, resumed, killed = (round(year.last_day * share) for share in (0.48, 0.56, 0.66))
     running_days = [day for day in range(year.last_day + 1) if not paused <= day < resumed]
     killed = min(day for day, *_ in year.reports(running_days) if day >= killed and year.documents.get(day))
     run(tmp_path, size, (0, killed), [(paused, "pause"), (resumed, "resume")])

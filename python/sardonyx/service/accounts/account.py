@@ -66,6 +66,7 @@ from sardonyx.service.wiring import Stages
 from sardonyx.store import Delivery as Wishes
 from sardonyx.store import suspension
 from sardonyx.store.columns import PublishedColumns, concatenated, parts_of
+from sardonyx.store.interests import PAYMENT_RULE_QUERY
 from sardonyx.store.joins import included_samples, join_rebuilds
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.outcomes import DocumentOutcomes
@@ -377,7 +378,8 @@ class Account(Queries):
         keeps_state = known is not None and status.paused in (None, known.paused)
         if known is not None and keeps_state and known.is_the_same(subscription, wishes, delay):
             return self._set_status(known, status, unchanged)
-        before_commit = self._including_samples(known, subscription) if replay and with_samples else None
+        opens_ledger = self.stages.ledgers.opening(self.scope, known, subscription, replay, with_samples)
+        before_commit = opens_ledger or (self._including_samples(known, subscription) if replay and with_samples else None)
         if self.quotas is not None and (documents := backtesting.over_budget(self, subscription)):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
         loses_delay = known is not None and known.delay_seconds is not None and delay is None
@@ -397,6 +399,9 @@ class Account(Queries):
         if loses_delay:
             backlog.release(self.store, self.scope.stored(name))
         warnings = [*report.warnings]
+        if opens_ledger is not None:  # its query matches nothing, and a pause loses nothing
+            warnings += self._publishing.population.update_database()
+            return Registered(name, report.generation, known is None, tuple(warnings))
         if known is not None and not (is_replayed and self.awaits_replies(subscription)):
             if subscription.language == "xscl" and not (is_replayed or known.is_active):
                 with self.store.reading() as connection:
@@ -586,6 +591,11 @@ class Account(Queries):
         subscription = self.complete(subscription)
         if (refusal := self.explanation_refusal(subscription)) is not None:
             raise refusal
+        if subscription.query.startswith(PAYMENT_RULE_QUERY):
+            raise InvalidFieldError(
+                "a rule for missing payments is decided by the balance of each invoice, which the invoice's page in "
+                "the console shows"
+            )
         if subscription.language == "xscl":
             return self._explain_join(subscription, [document, *further], is_registered)
         if further:
@@ -641,13 +651,16 @@ class Account(Queries):
 
     def deadlines(self) -> OpenDeadlines:
         """The open deadlines of the joins in its scope, and the outages for which they wait."""
-        return replace(self.stages.joins.status.open_deadlines(self.scope), is_rebuilding=self.is_rebuilding())
+        of_joins = replace(self.stages.joins.status.open_deadlines(self.scope), is_rebuilding=self.is_rebuilding())
+        return of_joins.plus(self.stages.ledgers.open_deadlines(self.scope, None, 0))
 
     def pending(self, subscription_id: str, limit: int = 20) -> OpenDeadlines | None:
-        """The open deadlines of a subscription, with the first ones; None unless it is a running join over time."""
+        """The open deadlines of a subscription, with the first ones; None unless it runs and needs time to pass."""
         is_rebuilding = self.is_rebuilding(subscription_id)  # asked first, since the replay may end meanwhile
         state = self.stages.joins.status.open_deadlines_of(self.scope.stored(subscription_id), limit)
-        return state and replace(state, is_rebuilding=is_rebuilding)
+        if state is None:
+            return self.stages.ledgers.open_deadlines(self.scope, subscription_id, limit)
+        return replace(state, is_rebuilding=is_rebuilding)
 
     def is_rebuilding(self, subscription_id: str | None = None) -> bool:
         """Whether a join, or else any of its joins, waits for the replay of the stored documents."""
@@ -706,7 +719,9 @@ class Account(Queries):
         with self.metered():
             select = self.recipient(draft, area).select
             limits, streams = self.settings.limits, self.references.streams
-            if draft.language == "xscl":
+            if preview := self.stages.ledgers.backtest(self.scope, draft, documents, with_samples=with_samples):
+                found = preview
+            elif draft.language == "xscl":
                 until = self.clock.now() if until_now else None
                 found = join_backtests.backtest(
                     self,

@@ -32,6 +32,7 @@ from sardonyx.service.rules import (
 )
 from sardonyx.service.rules.made import shown_alert, shown_rule
 from sardonyx.service.service import Service
+from sardonyx.store.interests import PAYMENT_RULE_QUERY
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES
 from sardonyx.store.service.activity import Failures, last_failures
@@ -70,7 +71,7 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis) -
         name, endpoint = known.subscription.subscription_id, endpoints.get(known.endpoint or "")
         last_matched_at = last_times.get(known.number, known.last_matched_at)
         delivery = None if endpoint is None else delivery_state(account, endpoint)
-        deadlines = account.pending(name, 0) if has_outage else None
+        deadlines = account.pending(name, 0) if has_outage or _has_ledger(known) else None
         is_stopped, is_held = account.scope.stored(name) in stops, deadlines is not None and bool(deadlines.held)
         state = alert_state(
             known,
@@ -129,9 +130,15 @@ def _shows(account: Account, known: StoredSubscription, text: str) -> bool:
     return text.lower() in f"{known.shown_name} {shown}".lower()
 
 
+def _has_ledger(known: StoredSubscription) -> bool:
+    return known.subscription.query.startswith(PAYMENT_RULE_QUERY)
+
+
 def _reads(account: Account, known: StoredSubscription, stream: str) -> bool:
     """Whether a subscription gets the documents of a stream."""
     subscription = known.subscription
+    if _has_ledger(known) and (rule := shown_rule(account, known)) is not None:
+        return any(side.stream in (None, stream) for side in rule.selections)
     if subscription.language == "xscl":
         with suppress(SubscriptionError):  # a limit may have been lowered since
             if outline := alone(account, subscription).index.join_outline(subscription.subscription_id):
@@ -206,8 +213,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         if not (shown or is_search or after or following):
             return pages(request, "first-steps.html", faults=faults, **first_steps(account, request))
         axis = axis_of(account, span)
-        has_joins = any(known.subscription.language == "xscl" for known in shown)
-        counts = account.deadlines().by_subscription if has_joins else {}
+        has_deadlines = any(known.subscription.language == "xscl" or _has_ledger(known) for known in shown)
+        counts = account.deadlines().by_subscription if has_deadlines else {}
         return pages(
             request,
             "subscriptions.html",

@@ -182,9 +182,7 @@ def router(pages: Pages) -> APIRouter:
                     words = await asyncio.to_thread(form.words_of, alert, fields.finished)
                     replay = fields.replay != ""
                     name = await save_alert(account, alert, target, fields.name, replay=replay, words=words)
-                await update_second_alerts(
-                    account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes
-                )
+                await update_second_alerts(account, name, is_wanted=form.wants_safeguard(fields))
         except SardonyxError as error:
             return await asyncio.to_thread(form.page, request, fields, error)
         return RedirectResponse(place("subscriptions", name), 303)

@@ -31,7 +31,6 @@ from sardonyx.service.rules import (
     ids_with_second_alerts,
     opposite_rule,
     remove_alert,
-    rule_of,
     second_alerts_of,
     unanswered_of,
 )
@@ -99,7 +98,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         is_filter = known.subscription.language in ("xpath", "xpath3")
         is_shared = is_filter and account is service and subscription_id in service.broker
         question = None
-        is_replayed = False
+        rule = shown_rule(account, known)
+        is_replayed = has_ledger = rule is not None and rule.awaits_payments
         left_out = None
         try:
             left_out = inclusion.left_out(account, known)
@@ -110,10 +110,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
             notes = cautions(broker, subscription_id, known.subscription.query)
             notes += (f"Note: {reason}" for reason in account.unindexed_reasons(subscription_id))
             notes += [f"Note: {TIE}"] if known.subscription.language == "xscl" and has_tie(account, known) else []
-            backtest, hint = _backtest(account, known)
+            backtest, hint = (None, None) if has_ledger else _backtest(account, known)
         except SubscriptionError as refusal:  # such as a look-up that was withdrawn; the page can change or remove it
             notes, backtest, hint = [f"It cannot be matched: {refusal.message}"], None, None
-        rule = rule_of(account, known)
         has_matches = match_count > 0 or (backtest is not None and backtest.matched > 0)
         return pages(
             request,
@@ -121,10 +120,10 @@ def router(service: Service, pages: Pages) -> APIRouter:
             status=200 if error is None else 422,
             known=known,
             alert=shown_alert(account, known),
-            rule=rule or shown_rule(account, known),
+            rule=rule,
             is_own=not prefix_in(subscription_id),
             left_out=left_out,
-            opposite=None if rule is None else opposite_rule(account, rule, subscription_id),
+            opposite=None if rule is None or prefix_in(subscription_id) else opposite_rule(account, rule, subscription_id),
             unanswered=unanswered_of(account, known),
             is_replayed=is_replayed,
             first_alert=first_alert_of(account, known),
@@ -139,7 +138,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             openers=openers,
             told=told,
             deadlines=deadlines,
-            is_rebuilding=is_rebuilding,
+            is_rebuilding=is_rebuilding or (deadlines is not None and deadlines.is_rebuilding),
             losses=editing.losses_by_pause(account, known),
             waiting=sum(
                 editing.waiting_count(account, name) for name in ids_with_second_alerts(account, subscription_id)

@@ -268,8 +268,8 @@ class Trial:
             may_publish = request.state.key.allows("publish")
             replay = None if name == fields.changes else fields.replay != ""
             change = partial(self._checked, fields, name)
-            saved = await edit(self._account, name, change, may_publish=may_publish, replay=replay, with_samples=True)
-            await update_second_alerts(self._account, name, is_new=saved.is_new)
+            await edit(self._account, name, change, may_publish=may_publish, replay=replay, with_samples=True)
+            await update_second_alerts(self._account, name)
         except SardonyxError as error:
             return await asyncio.to_thread(self.page, request, fields, error)
         return RedirectResponse(place("subscriptions", name), 303)

@@ -12,7 +12,7 @@ from sardonyx.model import Document
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.ownership import with_owner
 from sardonyx.service.console.clauses import essential
-from sardonyx.service.rules import Alert, Rule
+from sardonyx.service.rules import Alert, Rule, states_of
 from sardonyx.service.rules.conditions import unmet_condition
 from sardonyx.service.rules.made import made_in_form
 from sardonyx.store.records import StoredDocument, StoredSubscription
@@ -46,6 +46,8 @@ def verdict_of(
 ) -> Verdict:
     """A join has no `explanation`. It blocks."""
     made = made_in_form(account, known)
+    if isinstance(made, Rule) and made.awaits_payments:
+        return _about_invoice(account, known, stored)
     absence = _absence(account, known, stored)
     if explanation is None or (isinstance(made, Rule) and made.kind != "filter"):
         also = f", and this document {absence}" if absence and not stored.is_sample else ""
@@ -64,6 +66,14 @@ def verdict_of(
     if absence is None:
         return Verdict("This document matches.", "good", made is not None)
     return Verdict(f"This document matches, but it {absence}, so it was not sent.", hides_query=made is not None)
+
+
+def _about_invoice(account: Account, known: StoredSubscription, stored: StoredDocument) -> Verdict:
+    owner, _ = with_owner(account, known)
+    for state in states_of(owner, [stored]).by_number.get(stored.number, ()):
+        if state.alert.number == known.number:
+            return Verdict(f"Its state is “{state.label}”. {state.reason}", "quiet", hides_query=True)
+    return Verdict("This document is no invoice that the alert watches.", "quiet", hides_query=True)
 
 
 def _absence(account: Account, known: StoredSubscription, stored: StoredDocument) -> str | None:

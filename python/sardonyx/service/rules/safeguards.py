@@ -85,16 +85,15 @@ def second_alert_mismatch(account: Account, known: StoredSubscription) -> str | 
 
 
 async def update_second_alerts(
-    account: Account, first_id: str, *, is_wanted: bool | None = None, is_new: bool = False
+    account: Account, first_id: str, *, is_wanted: bool | None = None
 ) -> None:
     """Create, update or remove the second alerts of an alert that has just been saved.
 
-    If `is_wanted` is None, only existing second alerts are updated. `is_new` says that the first alert was saved as a
-    new alert. Raises `InvalidFieldError`.
+    If `is_wanted` is None, only existing second alerts are updated. Raises `InvalidFieldError`.
     """
     try:
         owner, first_id = await asyncio.to_thread(_owned, account, first_id)
-        await _follow(owner, first_id, is_wanted=is_wanted, is_new=is_new)
+        await _follow(owner, first_id, is_wanted=is_wanted)
     except SardonyxError as error:
         raise InvalidFieldError(f"the second alert ({error}). The first alert is saved.") from error
 
@@ -116,12 +115,12 @@ async def catch_up(account: Account, second_id: str) -> None:
             await asyncio.to_thread(editing.resume, owner, second_id, may_publish=False)
             second = await asyncio.to_thread(editing.require, owner, second_id)
     if await asyncio.to_thread(second_alert_mismatch, owner, second):
-        await _follow(owner, first_id, is_wanted=None, is_new=False)
+        await _follow(owner, first_id, is_wanted=None)
         if first.paused and await asyncio.to_thread(_second, owner, second_id) is not None:
             await asyncio.to_thread(editing.pause, owner, second_id)
 
 
-async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is_new: bool) -> None:
+async def _follow(account: Account, first_id: str, *, is_wanted: bool | None) -> None:
     second = await asyncio.to_thread(_second, account, second_id := first_id + SUFFIX)
     if second is None and not is_wanted:
         return
@@ -132,12 +131,10 @@ async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is
     def with_new_recipient(stored: StoredSubscription | None) -> Definition:
         stored = existing(stored, second_id)
         wishes = replace(stored.wishes, endpoint=first.endpoint)
-        return Definition(stored.subscription, wishes, first.delay, Status(paused=False if is_new else None))
+        return Definition(stored.subscription, wishes, first.delay, Status())
 
     if second is not None:
-        # The waiting matches of a removed alert with the same id must not move to the new alert's recipient.
-        is_left_over = is_new and second.number < first.number
-        if is_left_over or is_wanted is False or (rule is not None and safeguard is None):
+        if is_wanted is False or (rule is not None and safeguard is None):
             await asyncio.to_thread(account.unregister, second_id)
             second = None
         else:  # the recipient changes first, because the new rule may be refused

@@ -55,7 +55,9 @@ def invoice_states(ledger: Ledger, documents: Sequence[StoredDocument]) -> dict[
         own = balances.read(connection, ledger.saved.number, {document.number for document in documents})
         latest = own | balances.read(connection, ledger.saved.number, {state.latest or 0 for state in own.values()} - own.keys())
     if ledger.is_rebuilding:
-        return dict.fromkeys(own, InvoiceState(None))
+        stream = ledger.rule.documents.stream
+        unread = (document.number for document in documents if document.stream == stream and not document.is_sample)
+        return dict.fromkeys((*own, *unread), InvoiceState(None))
     samples = {document.number for document in documents if document.is_sample}
     unreadable_at = ledger.head.unreadable_at
     found = {}

@@ -5,8 +5,8 @@ from alembic import op
 
 from sardonyx.store.migrations.privileges import copy_privileges
 
-revision = "0040"
-down_revision = "0039"
+revision = "0041"
+down_revision = "0040"
 
 _NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 _MOMENT = sa.DateTime(timezone=True)
