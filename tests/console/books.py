@@ -27,7 +27,9 @@ class Books:
 
     def start(self, **settings):
         self.settings |= settings
-        self.operator = self.site.start(self.clock, **{"streams": STREAMS, "publisher_retry_seconds": 1} | self.settings)
+        self.operator = self.site.start(
+            self.clock, **{"streams": STREAMS, "publisher_retry_seconds": 1} | self.settings
+        )
         self.user = self.operator
 
     def become(self, tenant):

@@ -14,10 +14,10 @@ def _element(name, content):
 
 def invoice(
     number, amount="100.00", currency="EUR", *, reference="", accounts=(), supplier="Paper Mill", syntax="ubl",
-    issued="", due="", credits="",
+    issued="", due="", corrects="",
 ):  # fmt: skip
-    """`issued` and `due` are days. With `credits`, it is a credit note for the invoice with that number."""
-    number, reference, credits = escape(number), escape(reference), escape(credits)
+    """`issued` and `due` are days. With `corrects`, it is a credit note for the invoice with that number."""
+    number, reference, corrects = escape(number), escape(reference), escape(corrects)
     if syntax == "cii":
         issued, due = (day and _CII_DAY.format(str(day).replace("-", "")) for day in (issued, due))
         means = "".join(
@@ -28,26 +28,26 @@ def invoice(
         return (
             f"<r:CrossIndustryInvoice xmlns:r='{_CII}CrossIndustryInvoice:100' "
             f"xmlns='{_CII}ReusableAggregateBusinessInformationEntity:100'>"
-            f"<r:ExchangedDocument><ID>{number}</ID>{credits and '<TypeCode>381</TypeCode>'}"
+            f"<r:ExchangedDocument><ID>{number}</ID>{corrects and '<TypeCode>381</TypeCode>'}"
             f"{_element('IssueDateTime', issued)}</r:ExchangedDocument><r:SupplyChainTradeTransaction>"
             f"<ApplicableHeaderTradeAgreement><SellerTradeParty><Name>{supplier}</Name></SellerTradeParty>"
             "</ApplicableHeaderTradeAgreement><ApplicableHeaderTradeSettlement>"
             f"{reference and f'<PaymentReference>{reference}</PaymentReference>'}"
             f"<InvoiceCurrencyCode>{currency}</InvoiceCurrencyCode>{means}"
             f"{_element('SpecifiedTradePaymentTerms', _element('DueDateDateTime', due))}"
-            f"{_element('InvoiceReferencedDocument', _element('IssuerAssignedID', credits))}"
+            f"{_element('InvoiceReferencedDocument', _element('IssuerAssignedID', corrects))}"
             f"<SpecifiedTradeSettlementHeaderMonetarySummation><DuePayableAmount>{amount}</DuePayableAmount>"
             "</SpecifiedTradeSettlementHeaderMonetarySummation></ApplicableHeaderTradeSettlement>"
             "</r:SupplyChainTradeTransaction></r:CrossIndustryInvoice>"
         )
     means = [f"<a:PayeeFinancialAccount><ID>{account}</ID></a:PayeeFinancialAccount>" for account in accounts]
     means += [f"<PaymentID>{reference}</PaymentID>"] * bool(reference)
-    root = "CreditNote" if credits else "Invoice"
+    root = "CreditNote" if corrects else "Invoice"
     return (
         f"<i:{root} xmlns:i='{_UBL}{root}-2' xmlns:a='{_UBL}CommonAggregateComponents-2' "
         f"xmlns='{_UBL}CommonBasicComponents-2'><ID>{number}</ID>"
         f"{_element('IssueDate', issued)}{_element('DueDate', due)}"
-        f"{_element('a:BillingReference', _element('a:InvoiceDocumentReference', _element('ID', credits)))}"
+        f"{_element('a:BillingReference', _element('a:InvoiceDocumentReference', _element('ID', corrects)))}"
         "<a:AccountingSupplierParty><a:Party>"
         f"<a:PartyName><Name>{supplier}</Name></a:PartyName></a:Party></a:AccountingSupplierParty>"
         + "".join(f"<a:PaymentMeans>{content}</a:PaymentMeans>" for content in means)

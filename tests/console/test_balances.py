@@ -23,7 +23,7 @@ def bill(number, amount=100, day=0, **options):
 
 
 def credit(number, amount, of, **options):
-    return bill(number, amount, credits=of, **options)
+    return bill(number, amount, corrects=of, **options)
 
 
 def bank(*entries, arrives=0, **options):
@@ -103,7 +103,8 @@ CASES = {
     "the rest beside a part": (
         [A, B, bank(entry(in_parts(part(100, number="A-1"), text="B-1"), amount=130))], {"B-1": "70 partly_paid"}),
     "rent": ([*RENT, bank(paid("Flat 7"))], {"M-2": "100 no_payment", "M-3": "100 no_payment"}),
-    "rent for a month and a half": ([*RENT, bank(paid("Flat 7", 150))], {"M-2": "50 partly_paid", "M-3": "100 no_payment"}),
+    "rent for a month and a half": ([*RENT, bank(paid("Flat 7", 150))],
+        {"M-2": "50 partly_paid", "M-3": "100 no_payment"}),
     "rent with its number": ([*RENT, bank(paid("Flat 7, M-2"))], {"M-1": "100 no_payment", "M-3": "100 no_payment"}),
     "one number of two suppliers": (
         [A, bill("A-1", 30, supplier="Tin"), bank(paid("A-1", 30))], {"A-1": "100 no_payment"}),
@@ -122,7 +123,8 @@ CASES = {
     "a small return": ([A, bank(paid("A-1"), back("A-1", 10))], {}),
     "a return with swapped parties": (
         [bill("A-1", accounts=["XX11"]), bank(paid("A-1"), back("A-1", account=OWN_ACCOUNT))], {"A-1": "100 returned"}),
-    "a return from another payee": ([bill("A-1", accounts=["XX11"]), bank(paid("A-1"), back("A-1", account="XX22"))], {}),
+    "a return from another payee": ([bill("A-1", accounts=["XX11"]), bank(paid("A-1"), back("A-1", account="XX22"))],
+        {}),
     "a return with only the id": (
         [A, bank(paid("A-1", end_to_end="e1"), back(end_to_end="e1"))], {"A-1": "100 returned"}),
     "that id with another amount": ([A, bank(paid("A-1", end_to_end="e1"), back(amount=7, end_to_end="e1"))], {}),
@@ -145,7 +147,8 @@ WITH_DISCOUNT = {
     "instalments less the discount": ([A, bank(paid("A-1", 50), paid("A-1", 48))], {}),
     "the discount on each instalment": ([A, bank(paid("A-1", 50), paid("A-1", "47.99"))], {"A-1": "2.01 partly_paid"}),
     "the discount on the balance": ([A, credit("C-1", 50, "A-1"), bank(paid("A-1", 49))], {}),
-    "the discount on the credited part": ([A, credit("C-1", 50, "A-1"), bank(paid("A-1", 48))], {"A-1": "2 partly_paid"}),
+    "the discount on the credited part": ([A, credit("C-1", 50, "A-1"), bank(paid("A-1", 48))],
+        {"A-1": "2 partly_paid"}),
     "the discount on two": ([A, B, bank(paid("A-1, B-1", 196))], {}),
     "a discount that is not taken": ([*RENT, bank(paid("Flat 7", 200))], {"M-3": "100 no_payment"}),
 }  # fmt: skip
@@ -194,8 +197,10 @@ def test_the_sentence_says_what_is_owed_and_why(settler):
     names = ("one instalment", "a transfer that covers one of two", "a returned instalment", "a full credit note")
     assert [settler.balances(UNPAID, *CASES[name][0])[0].sentence for name in names] == [
         "30 EUR has been paid. 70 EUR is still owed.",
-        "A transfer of 100 EUR names this and other open invoices, but states no amount for each and does not cover "
-        "them. 100 EUR is still owed.",
+        (
+            "A transfer of 100 EUR names this and other open invoices, but states no amount for each and does not cover "
+            "them. 100 EUR is still owed."
+        ),
         "30 EUR has been paid. A payment of 70 EUR came back. 70 EUR is still owed.",
         "It is reduced by a credit note of 100 EUR.",
     ]

@@ -12,6 +12,7 @@ from sardonyx.service.rules.invoices import ledger
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.details import Outage
+from sardonyx.store.service.ledgers import heads
 from tests.console.books import STREAMS, UNPAID, books
 from tests.console.forms import Form
 from tests.console.ledger import entry, invoice, returned, statement, transaction
@@ -47,7 +48,7 @@ def test_the_mail_the_api_the_page_and_the_export_say_what_is_owed(books, mailbo
     books.start(channels={"mail": {"url": mailbox.url()}})
     books.save(address="ana@example.org")
     books.send("R-1", "R-2")
-    books.user.publish("ubl", "C-1", invoice("C-1", "10.00", credits="R-1"))
+    books.user.publish("ubl", "C-1", invoice("C-1", "10.00", corrects="R-1"))
     book(books, "s", entry(transaction("R-1"), amount="30.00"), entry(transaction("R-2")))
     books.wait(31)
     sentence = "It is reduced by a credit note of 10.00 EUR. 30.00 EUR has been paid. 60.00 EUR is still owed."
@@ -100,7 +101,7 @@ def test_the_rule_watches_the_open_invoices_that_its_preview_has_counted(books):
     books.send("overdue")
     books.wait(31 * DAY)
     upload(books.user, *map(invoice, ("R-1", "R-2", "R-3")), statement("s", entry(transaction("R-1, R-9"))))
-    upload(books.user, invoice("C-1", credits="R-2"), statement("t", entry(transaction("R-4"))))
+    upload(books.user, invoice("C-1", corrects="R-2"), statement("t", entry(transaction("R-4"))))
     draft = {"query": Form(books.user, UNPAID).query, "language": "xpath3"}
     preview = books.site.service.backtest(Subscription("draft", **draft))
     assert (preview.notifications, preview.open_deadlines, preview.samples) == (1, 1, 6)
@@ -109,7 +110,14 @@ def test_the_rule_watches_the_open_invoices_that_its_preview_has_counted(books):
     books.send("R-4")
     books.wait(31 * DAY)
     assert books.reported() == ["R-3"]
-    assert books.states() == {"overdue": "overdue", "R-1": "paid", "R-2": "cancelled", "R-3": "overdue", "R-4": "paid", "": ""}
+    assert books.states() == {
+        "overdue": "overdue",
+        "R-1": "paid",
+        "R-2": "cancelled",
+        "R-3": "overdue",
+        "R-4": "paid",
+        "": "",
+    }
 
 
 def test_declined_invoices_take_their_payments_and_can_be_included_later(books):
@@ -171,7 +179,10 @@ def test_deadlines_wait_for_retries_after_downtime_and_for_a_failing_source(book
     books.wait(59)
     assert (books.reported(), held()) == ([], ["down"])
     books.pay("R-1")
-    sources = [SourceProgress("bank", name, None, Outage("failing", failed_at, None, "bank", name)) for name in ("shop", "camt")]
+    sources = [
+        SourceProgress("bank", name, None, Outage("failing", failed_at, None, "bank", name))
+        for name in ("shop", "camt")
+    ]
     monkeypatch.setattr(site.service.stages.supervisor, "progress", lambda *_: sources)
     books.wait(600)
     assert (books.reported(), held()) == ([], ["failing"])
@@ -213,6 +224,10 @@ def test_a_tenant_is_paid_only_by_the_statements_that_it_may_read(books, site):
     assert stranger.get("/v1/notifications?subscription_id=unpaid") == []
     assert "R-3" not in stranger.get("/streams/ubl/documents/R-3").partition("request-state")[2][:500]
     assert "you may not read the stream" in stranger.get("/health")
+    books.pay("R-9")
+    books.wait()
+    with site.service.store.reading() as connection:  # retention does not wait for a rule that cannot run
+        assert connection.scalars(sa.select(tables.document.c.number).where(heads.is_unread("camt"))).all() == []
     books.operator.ok("DELETE", "/v1/tenants/stranger")
     books.wait()
     assert count(books, tables.ledger) == 1
@@ -220,11 +235,13 @@ def test_a_tenant_is_paid_only_by_the_statements_that_it_may_read(books, site):
 
 @on_both
 def test_retention_spares_what_open_invoices_need_and_reopens_nothing(books):
-    books.start(streams={name: settings | {"keep_days": {"ubl": 9, "camt": 1}[name]} for name, settings in STREAMS.items()})
+    books.start(
+        streams={name: settings | {"keep_days": {"ubl": 9, "camt": 1}[name]} for name, settings in STREAMS.items()}
+    )
     upload(books.user, invoice("S-1"))
     books.save(window=20, unit="d")
     books.send("R-1", "R-2", "R-3")
-    books.user.publish("ubl", "C-1", invoice("C-1", "10.00", credits="R-2"))
+    books.user.publish("ubl", "C-1", invoice("C-1", "10.00", corrects="R-2"))
     books.pay("R-1", "R-3")
     books.pay("R-2", amount="40.00")
     books.wait(2 * DAY)
@@ -241,7 +258,10 @@ def test_retention_spares_what_open_invoices_need_and_reopens_nothing(books):
     books.wait(40 * DAY)
     tidy(books)
     assert (stored(books), exported(books.user)) == ([], [])
-    assert [count(books, table) for table in (tables.ledger_entry, tables.ledger_link, tables.ledger_key, tables.invoice_balance)] == [0] * 4
+    assert [
+        count(books, table)
+        for table in (tables.ledger_entry, tables.ledger_link, tables.ledger_key, tables.invoice_balance)
+    ] == [0] * 4
 
 
 def test_retention_waits_for_the_ledger_and_a_new_rule_says_what_it_has_not_seen(books, site):

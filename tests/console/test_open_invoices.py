@@ -1,23 +1,19 @@
 """What the pages say of unpaid invoices now, and which stored documents a rule counts."""
 
-from datetime import timedelta
 from urllib.parse import quote
 
 import pytest
 import sqlalchemy as sa
 
 from sardonyx.service.console import alerts
-from sardonyx.service.joins.time import timekeeper
-from sardonyx.service.rules import reply_search, unanswered
+from sardonyx.service.rules import reply_search
 from sardonyx.store import tables
 from tests.console.books import STREAMS, UNPAID, books
 from tests.console.forms import Form
 from tests.console.ledger import entry, invoice, part, statement, transaction
 from tests.console.orders import UNSHIPPED, publish, texts
-from tests.console.week import simulated
 from tests.service.channels.alerts import until
 from tests.service.channels.conftest import mailbox
-from tests.service.conftest import stop_jobs
 from tests.service.documents.conftest import exported, names, upload
 from tests.service.tenants.conftest import on_both, site
 
@@ -240,7 +236,9 @@ def test_an_invoice_and_its_transaction_link_to_each_other(books):
         f"100.00 EUR in a transaction of 250.00 EUR: {text}",
     ]
     page = Form(books.user, "/streams/ubl/documents/10007")
-    assert page.text("*[@class = 'payment']").startswith(f"100.00 EUR in a transaction of 250.00 EUR: {text} Bank message s")
+    assert page.text("*[@class = 'payment']").startswith(
+        f"100.00 EUR in a transaction of 250.00 EUR: {text} Bank message s"
+    )
     path, _, anchor = page.page.xpath("string(//*[@class = 'payment']/a/@href)").partition("#")
     assert texts(books.user, quote(path), f"//*[@id = '{anchor}']/a") == ["Invoice 10007 from Paper Mill: 100.00 EUR"]
     assert texts(books.user, "/documents?stream=camt", "//td[@class = 'outcome']") == ["○read for payments"]

@@ -176,14 +176,23 @@ def test_real_amounts_of_parts(settler):
 def test_a_discount_is_rounded_in_the_payers_favour(settler):
     rule, bill = replace(UNPAID, discount="2"), ("ubl", invoice("R-1", "33.33"))
     amounts = ("32.65", "32.66", "33.33")
-    assert [len(settler.unpaid(rule, bill, ("camt", statement("s", entry(NAMED, amount=it))))) for it in amounts] == [1, 0, 0]
+    assert [len(settler.unpaid(rule, bill, ("camt", statement("s", entry(NAMED, amount=it))))) for it in amounts] == [
+        1,
+        0,
+        0,
+    ]
 
 
 def test_a_customer_pays_into_the_account_of_the_statement(settler):
     rule = replace(UNPAID, direction="incoming")
     credit, debit = (("camt", statement("s", entry(NAMED, direction=way))) for way in ("CRDT", "DBIT"))
     cases = (([], credit), ([OWN_ACCOUNT], credit), ([ACCOUNT], credit), ([], debit))
-    assert [len(settler.unpaid(rule, ("ubl", invoice("R-1", accounts=named)), bank)) for named, bank in cases] == [0, 0, 1, 1]
+    assert [len(settler.unpaid(rule, ("ubl", invoice("R-1", accounts=named)), bank)) for named, bank in cases] == [
+        0,
+        0,
+        1,
+        1,
+    ]
 
 
 def test_returns_are_found_in_the_opposite_direction():
@@ -243,7 +252,9 @@ def test_the_reader_is_told_which_payments_came_back(site, mailbox):
     page = user.get("/subscriptions/Unpaid after 30 days")
     assert "gets no full payment from us, less 2.5 %" in page
     assert "Instalments add up" in page
-    Form(user, offered(user, {"b.xml": statement("b", entry(NAMED))})["Our payment came back"]).save(address="ana@example.org")
+    Form(user, offered(user, {"b.xml": statement("b", entry(NAMED))})["Our payment came back"]).save(
+        address="ana@example.org"
+    )
     back = entry(RETURNED, direction="CRDT", amount="161.50")
     user.publish("camt", "s", statement("s", entry(transaction("R-7")), back))
     until(lambda: mailbox.mails)

@@ -5,17 +5,15 @@ from datetime import timedelta
 import pytest
 import sqlalchemy as sa
 
-from sardonyx.service.joins import joins as joins_module
 from sardonyx.service.joins.time import deadline_counts, timekeeper
 from sardonyx.service.rules import request_states
-from sardonyx.store import tables
 from sardonyx.service.rules.invoices import keeper
+from sardonyx.store import tables
 from tests.console.bookkeeping import payment
 from tests.console.forms import Form
 from tests.console.ledger import entry, invoice, statement, transaction
 from tests.console.orders import UNSHIPPED, publish, texts
 from tests.console.week import simulated
-from tests.service.conftest import stop_jobs
 from tests.service.documents.conftest import exported, names, pages
 from tests.service.tenants.conftest import on_both, site
 from tests.support.expired import expire

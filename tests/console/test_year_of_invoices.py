@@ -31,7 +31,9 @@ def run_apart(folder, environment=None, **arguments):
 
 def notifications(user):
     found = []
-    while page := user.get(f"/v1/notifications?limit=1000&subscription_id=unpaid&after={found[-1]['number'] if found else 0}"):
+    while page := user.get(
+        f"/v1/notifications?limit=1000&subscription_id=unpaid&after={found[-1]['number'] if found else 0}"
+    ):
         found += page
     return found
 
@@ -84,7 +86,11 @@ def check(folder, year, today, running_days, inherited=frozenset(), first_notifi
         check_pages(user, year, today, {debts[name].name for _, name, *_ in expected} | inherited)
         assert user.get("/v1/dead-letters") == []
     mails = "\n".join(map(json.loads, (folder / "mails.jsonl").read_text(encoding="utf-8").splitlines()))
-    mailed = re.findall(r"No full payment for (Invoice [^:\n]+): (?:(?!No full payment for).)*?([\d,.]+) EUR is still owed", mails, re.DOTALL)
+    mailed = re.findall(
+        r"No full payment for (Invoice [^:\n]+): (?:(?!No full payment for).)*?([\d,.]+) EUR is still owed",
+        mails,
+        re.DOTALL,
+    )
     assert Counter((title, Decimal(owed.replace(",", ""))) for title, owed in mailed) == Counter(
         (debts[name].title, owed) for _, name, owed, _ in expected
     )

@@ -147,7 +147,7 @@ class Year:
     def _credit(self, debt, later, amount, *, supplier=None, currency="EUR"):
         counts = supplier is None and currency == "EUR"
         debt.credits += [(debt.day + later, amount)] * counts
-        details = {"credits": debt.number, "currency": currency}
+        details = {"corrects": debt.number, "currency": currency}
         supplier = debt.supplier if supplier is None else supplier
         self._send(debt.day + later, f"{debt.name}c", f"C-{debt.name}", amount, supplier, **details)
 

@@ -226,7 +226,9 @@ def test_the_links_of_a_readers_mail_work(tmp_path):
 
 def settings_in(rules):
     """The settings of the rules without their queries, and without second alerts."""
-    return sorted((row["subscription_id"], row["endpoint"], row["paused"]) for row in rules if "~" not in row["subscription_id"])
+    return sorted(
+        (row["subscription_id"], row["endpoint"], row["paused"]) for row in rules if "~" not in row["subscription_id"]
+    )
 
 
 @pytest.mark.parametrize("data", ["data", pytest.param("restored", marks=pytest.mark.soak), "moved"])
@@ -246,9 +248,13 @@ def test_both_payment_rules_continue(release, data, tmp_path, request, caplog):
     former = [(row["subscription_id"], row["document_id"]) for row in expected.pop("notifications")]
     # One transfer names R-3 and R-6, and then comes back. The release has taken both for paid.
     reopened = ["R-3", "R-6"]
-    assert sorted(reported) == sorted([*(("edited", name) for name in reopened), *(row for row in former if "~" not in row[0])])
+    assert sorted(reported) == sorted(
+        [*(("edited", name) for name in reopened), *(row for row in former if "~" not in row[0])]
+    )
     at_the_end = "open for 'unpaid' at the end"
-    assert [row for row in found.pop(at_the_end) if row not in expected[at_the_end]] == [[[name], ANY] for name in reopened]
+    assert [row for row in found.pop(at_the_end) if row not in expected[at_the_end]] == [
+        [[name], ANY] for name in reopened
+    ]
     del expected[at_the_end]
     assert found.pop("mailed") == sorted({*expected.pop("mailed"), *reopened})
     assert found == expected

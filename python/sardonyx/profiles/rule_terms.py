@@ -101,7 +101,9 @@ class Payments(Settings, frozen=True):
     payer_id: str = Field(description="The payer's id of a payment, which its return repeats. It must lead downwards.")
     reference: str = Field("", description="The bank's reference of the transaction.")
     entry_reference: str = Field("", description="The bank's reference of its entry.")
-    entry_amount: str = Field("", description="The amount of its entry, which identifies that entry with its reference.")
+    entry_amount: str = Field(
+        "", description="The amount of its entry, which identifies that entry with its reference."
+    )
     booked: str = Field(description="The test that it is final.")
     outgoing: str = Field(description="The test that money leaves the account.")
     incoming: str = Field(description="The test that money enters the account.")

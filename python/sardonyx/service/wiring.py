@@ -48,7 +48,12 @@ class Ledgers(Protocol):
     """The ledgers of the rules for missing payments, which are built on the accounts. The methods block."""
 
     def opening(
-        self, scope: Scope, known: StoredSubscription | None, rule: Subscription, replay: bool | None, with_samples: bool
+        self,
+        scope: Scope,
+        known: StoredSubscription | None,
+        rule: Subscription,
+        replay: bool | None,
+        with_samples: bool,
     ) -> Callable[[Any], None] | None:
         """The function that begins a rule's ledger in the transaction that saves it; None for other subscriptions."""
 

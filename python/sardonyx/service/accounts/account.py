@@ -379,7 +379,9 @@ class Account(Queries):
         if known is not None and keeps_state and known.is_the_same(subscription, wishes, delay):
             return self._set_status(known, status, unchanged)
         opens_ledger = self.stages.ledgers.opening(self.scope, known, subscription, replay, with_samples)
-        before_commit = opens_ledger or (self._including_samples(known, subscription) if replay and with_samples else None)
+        before_commit = opens_ledger or (
+            self._including_samples(known, subscription) if replay and with_samples else None
+        )
         if self.quotas is not None and (documents := backtesting.over_budget(self, subscription)):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
         loses_delay = known is not None and known.delay_seconds is not None and delay is None

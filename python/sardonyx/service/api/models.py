@@ -17,8 +17,7 @@ from sardonyx.service.accounts.changes import Definition
 from sardonyx.service.delivery.timed import outage_fields
 from sardonyx.service.joins import OpenDeadlines
 from sardonyx.store import Delivery
-from sardonyx.store.details import OutageCause
-from sardonyx.store.details import UnpaidReason
+from sardonyx.store.details import OutageCause, UnpaidReason
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.status import Status
 

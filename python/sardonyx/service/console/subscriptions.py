@@ -123,7 +123,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
             rule=rule,
             is_own=not prefix_in(subscription_id),
             left_out=left_out,
-            opposite=None if rule is None or prefix_in(subscription_id) else opposite_rule(account, rule, subscription_id),
+            opposite=None
+            if rule is None or prefix_in(subscription_id)
+            else opposite_rule(account, rule, subscription_id),
             unanswered=unanswered_of(account, known),
             is_replayed=is_replayed,
             first_alert=first_alert_of(account, known),

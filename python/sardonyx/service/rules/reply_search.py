@@ -12,16 +12,15 @@ from __future__ import annotations
 
 import time
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
 from itertools import chain
-from typing import Any, NamedTuple
+from typing import Any
 
 import pyarrow as pa
 
-from sardonyx import _core
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.outline import outline_of
@@ -34,7 +33,6 @@ from sardonyx.store import completeness
 from sardonyx.store.joins import included_samples
 from sardonyx.store.reading import history
 from sardonyx.store.records import StoredDocument, StoredSubscription
-from sardonyx.subscriptions import tabular
 
 __all__ = ["Allowance", "ReplySearch"]
 

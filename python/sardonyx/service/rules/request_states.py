@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from datetime import datetime
 from decimal import Decimal
 from typing import Literal, NamedTuple
@@ -19,11 +18,11 @@ from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import to_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.joins import MOST_LISTED
+from sardonyx.service.rules.invoices.outcome import Payment
+from sardonyx.service.rules.invoices.views import InvoiceState, invoice_states, ledgers_of
 from sardonyx.service.rules.queries import rule_of
 from sardonyx.service.rules.reply_search import Allowance, ReplySearch
 from sardonyx.service.rules.rule import Rule
-from sardonyx.service.rules.invoices.outcome import Payment
-from sardonyx.service.rules.invoices.views import InvoiceState, invoice_states, ledgers_of
 from sardonyx.store.joins import join_rebuilds, reported_requests
 from sardonyx.store.joins.included_samples import id_in_join
 from sardonyx.store.joins.lookup import JoinLookup
@@ -118,7 +117,9 @@ def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestS
             by_number.setdefault(number, []).append(_of_invoice(ledger.known, ledger.rule, invoice))
         if ledger.known.is_active:
             streams = {side.stream for side in ledger.rule.selections}
-            searched.update(document.number for document in documents if document.stream in streams and not document.is_sample)
+            searched.update(
+                document.number for document in documents if document.stream in streams and not document.is_sample
+            )
     for states in by_number.values():
         states.sort(key=lambda state: (list(_TONES).index(state.kind), state.due and state.due.timestamp()))
     return RequestStates(by_number, len(names) > _MOST_ALERTS, searched)
@@ -252,7 +253,9 @@ def _of_invoice(known: StoredSubscription, rule: Rule, invoice: InvoiceState) ->
     reason = " ".join(filter(None, (replaced, balance.sentence, remark, doubt)))
     due = invoice.due if known.is_active else None
     word = words.get(kind, kind)
-    return RequestState(known, kind, word, (labels | words).get(kind, kind), reason, due, balance.payments, balance.owed)
+    return RequestState(
+        known, kind, word, (labels | words).get(kind, kind), reason, due, balance.payments, balance.owed
+    )
 
 
 def _terms(rule: Rule | None) -> tuple[str, dict[str, str]]:

@@ -84,9 +84,7 @@ def second_alert_mismatch(account: Account, known: StoredSubscription) -> str | 
     return None
 
 
-async def update_second_alerts(
-    account: Account, first_id: str, *, is_wanted: bool | None = None
-) -> None:
+async def update_second_alerts(account: Account, first_id: str, *, is_wanted: bool | None = None) -> None:
     """Create, update or remove the second alerts of an alert that has just been saved.
 
     If `is_wanted` is None, only existing second alerts are updated. Raises `InvalidFieldError`.

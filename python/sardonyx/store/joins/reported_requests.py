@@ -62,7 +62,9 @@ def add(connection: sa.Connection, requests: Collection[tuple[str, int]]) -> Non
 
 def all_of(connection: sa.Connection, subscription: int) -> set[int]:
     """The stored documents that the join with a number has reported."""
-    return set(connection.scalars(sa.select(_reported.document).where(_reported.subscription == subscription, _IS_STORED)))
+    return set(
+        connection.scalars(sa.select(_reported.document).where(_reported.subscription == subscription, _IS_STORED))
+    )
 
 
 def among(connection: sa.Connection, subscription: int, numbers: set[int]) -> set[int]:

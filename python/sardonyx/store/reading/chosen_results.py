@@ -23,12 +23,13 @@ _CONSTRUCTOR = re.compile(r"\bSELECT\s*[<(]", re.IGNORECASE)
 """A comment after `SELECT` counts as a constructor too, which can only deliver less."""
 _subscription = tables.subscription.c
 _JOINS = sa.select(_subscription.subscription_id, _subscription.query).where(
-    (_subscription.language == "xscl") | IS_PAYMENT_RULE, _subscription.subscription_id.in_(sa.bindparam("keys", expanding=True))
+    (_subscription.language == "xscl") | IS_PAYMENT_RULE,
+    _subscription.subscription_id.in_(sa.bindparam("keys", expanding=True)),
 )
 
 
 def chosen_among(connection: sa.Connection, notifications: Sequence[StoredNotification]) -> set[int]:
-    """The numbers of the notifications that have a result, unless it is the default result of a join or payment rule."""
+    """The numbers of the notifications that have a result, except the default result of a join or payment rule."""
     results = [each for each in notifications if each.result is not None]
     may_be_default = [each for each in results if (each.result or "").startswith(_DEFAULT_RESULT)]
     joins = select_among(connection, _JOINS, {each.subscription_id for each in may_be_default})

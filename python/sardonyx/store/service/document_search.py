@@ -12,9 +12,9 @@ from sardonyx.store import Store, samples, tables
 from sardonyx.store.charsets import charset_of
 from sardonyx.store.details import Details
 from sardonyx.store.joins import reported_requests
-from sardonyx.store.service.ledgers import balances, heads
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.scope import Scope
+from sardonyx.store.service.ledgers import balances, heads
 
 __all__ = ["Candidate", "DocumentReads"]
 

@@ -36,7 +36,8 @@ class Candidate(NamedTuple):
 def candidates(store: Store, since: int, known: Collection[int], ending: str, limit: int) -> list[Candidate]:
     """The oldest candidates among the subscriptions that have `known` numbers or changed after a version.
 
-    The console's rules come before the subscriptions that only resemble rules. The id of a second alert has the `ending`.
+    The console's rules come before the subscriptions that only resemble rules. The id of a second alert has the
+    `ending`.
     """
     first, own_id = tables.subscription.alias().c, _subscription.subscription_id
     is_second = own_id.endswith(ending)

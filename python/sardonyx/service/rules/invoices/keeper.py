@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -14,14 +14,12 @@ from typing import Any
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.accounts.changes import Definition, existing
 from sardonyx.service.joins import OpenDeadlines, Pending, SourceProgress
 from sardonyx.service.rules.invoices.ledger import Ledger
 from sardonyx.service.rules.invoices.opening import former_second_alerts, include, left_out, opening, without_join
 from sardonyx.service.rules.invoices.preview import preview
 from sardonyx.service.rules.invoices.reports import report
 from sardonyx.service.rules.queries import payment_rule_in
-from sardonyx.service.rules.rule import Rule
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store import tables
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -33,7 +31,6 @@ from sardonyx.store.scope import Scope
 from sardonyx.store.service.following import SettledEnd, counted_documents
 from sardonyx.store.service.ledgers import balances, heads
 from sardonyx.store.service.ledgers.heads import Head, SavedRule
-from sardonyx.store.status import Status
 
 __all__ = ["LedgerKeeper"]
 
@@ -65,24 +62,35 @@ class LedgerKeeper:
         """A moment, and the newest document then, while that document is not settled."""
         self._settled: tuple[datetime | None, int] = (None, 0)
         """A moment and a number up to which all documents are committed, including those that had arrived by then."""
+        self._failing_since: datetime | None = None
+        """Since when the store has been unavailable or full."""
         self._downtime: Outage | None = None
         self._retried_at: datetime | None = None
         """When the wait for the retries of publishers ends; None before `start`."""
 
     def start(self) -> None:
         """Note the downtime, and take over the rules that ran as joins. Call it before the joins start."""
-        now = self._stages.clock.now()
-        since = min(uptime.load(self._store).running_at or now, now)
-        self._downtime = Outage("down", since, now)
-        self._retried_at = now + min(now - since, timedelta(seconds=self._stages.settings.publisher_retry_seconds))
+        self._note_downtime(uptime.load(self._store).running_at)
         self._version = None
         self._refresh()
         self._replace_joins()
 
+    def _note_downtime(self, since: datetime | None) -> None:
+        """Publishers get as much time for their retries as the downtime has lasted, up to a limit."""
+        now = self._stages.clock.now()
+        since = min(since or now, now)
+        self._downtime = Outage("down", since, now)
+        self._retried_at = now + min(now - since, timedelta(seconds=self._stages.settings.publisher_retry_seconds))
+
     # Rules
 
     def opening(
-        self, scope: Scope, known: StoredSubscription | None, rule: Subscription, replay: bool | None, with_samples: bool
+        self,
+        scope: Scope,
+        known: StoredSubscription | None,
+        rule: Subscription,
+        replay: bool | None,
+        with_samples: bool,
     ) -> Callable[[Any], None] | None:
         """See `wiring.Ledgers`."""
         account = self._operator.account_of(scope.stored(rule.subscription_id))
@@ -130,6 +138,9 @@ class LedgerKeeper:
                     with ledger.lock:
                         ledger.follow(stored.get(number))
                 elif (ledger := self._load(saved, stored.get(number))) is None:
+                    if number in stored and stored[number].last_document != heads.STOPPED:
+                        with self._store.writing() as connection:
+                            heads.read_again(connection, [number], last_document=heads.STOPPED)
                     continue
                 ledgers[number] = ledger
             for number in stored.keys() - rules.keys():
@@ -154,7 +165,7 @@ class LedgerKeeper:
             readable = account.scope.streams
             for stream in filter(None, (side.stream for side in rule.selections)):
                 if readable is not None and stream not in readable:
-                    raise InvalidFieldError(f"you may not read the stream {stream!r}")  # noqa: TRY301
+                    raise InvalidFieldError(f"you may not read the stream {stream!r}")
             for second in former_second_alerts(account, name):
                 account.unregister(second.subscription.subscription_id)
             if head is None:  # it was imported, or another program has registered it
@@ -210,12 +221,23 @@ class LedgerKeeper:
 
     def step(self) -> bool:
         """See `wiring.Ledgers`. An error of one ledger is raised after the other ledgers have had their turns."""
+        try:
+            return self._step()
+        except (OSError, *DATABASE_ERRORS):
+            self._failing_since = self._failing_since or self._stages.clock.now()
+            raise
+
+    def _step(self) -> bool:
         self._refresh()
         if self._joins and self._retried_at is not None:
             self._replace_joins()
         if not self._ledgers:
             return False
         moment, up_to = self._settle()
+        self._stages.publishing.check_room()
+        if self._failing_since is not None and self._retried_at is not None:
+            self._note_downtime(self._failing_since)
+        self._failing_since = None
         has_more = False
         errors = []
         for ledger in self._ledgers.values():
@@ -242,7 +264,6 @@ class LedgerKeeper:
         moment = min([moment, *filter(None, (source.read_up_to for source in sources))])
         if due > moment or any(source.read_up_to is None and source.outage is None for source in sources):
             return False
-        self._stages.publishing.check_room()
         count = report(ledger, moment, [_shown(ledger, source.loss) for source in sources if source.loss is not None])
         self._stages.metrics.notified(count)
         return count > 0

@@ -18,13 +18,14 @@ from sardonyx.service.rules.invoices.facts import Claim, Fact, fact_of, json_of
 from sardonyx.service.rules.invoices.outcome import Balance
 from sardonyx.service.rules.invoices.reading import Reader, terms_of
 from sardonyx.service.rules.rule import Rule
+from sardonyx.store import completeness
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service.ledgers import balances, entries, heads
 from sardonyx.store.service.ledgers.balances import State
 from sardonyx.store.service.ledgers.entries import Entry
 from sardonyx.store.service.ledgers.heads import Head, SavedRule
 
-__all__ = ["Ledger"]
+__all__ = ["Ledger", "unseen_before"]
 
 _BATCH_DOCUMENTS = 200
 _BATCH_BYTES = 2**20
@@ -110,6 +111,8 @@ class Ledger:
         """The facts of deleted documents cannot be read again, so they stay if the rule still reads their streams."""
         invoice_stream, bank_stream = self._streams
         kept = self.account.scope.streams if None in self._streams else list(filter(None, self._streams))
+        has_gap = self.head.last_document == heads.STOPPED
+        unseen = unseen_before(self.account, self.rule) if has_gap else self.head.unseen_before
         with self._store.writing() as connection:
             head = self.change(
                 connection,
@@ -121,6 +124,7 @@ class Ledger:
                 invoice_stream=invoice_stream,
                 bank_stream=bank_stream,
                 unreadable_at=None,
+                unseen_before=unseen,
             )
             if head is not None:
                 entries.clear(connection, head.subscription, kept if self.head.direction == head.direction else ())
@@ -141,7 +145,9 @@ class Ledger:
         stored = self._candidates(new, keys)
         facts = {entry.entry: fact_of(entry.fact) for entry in stored.values()} | new
         new_links = {(topic, entry) for entry, fact in new.items() for topic in links.own_topics(fact)}
-        new_links |= {(topic, _entry_of(booking)) for booking, topic in links.naming_topics(facts.values(), new.values())}
+        new_links |= {
+            (topic, _entry_of(booking)) for booking, topic in links.naming_topics(facts.values(), new.values())
+        }
 
         with self._store.reading() as connection:
             seeds = {entry for _, entry in new_links} - new.keys()
@@ -156,13 +162,17 @@ class Ledger:
         for balance in settle(facts.values(), self.terms):
             states += (own := list(self._states(balance, former)))
             needed |= balance.evidence if own[-1].report_at or own[-1].overdue_since else set()
-        needed_until = {entry: self._needed_until(fact) if fact.document in needed else None for entry, fact in facts.items()}
+        needed_until = {
+            entry: self._needed_until(fact) if fact.document in needed else None for entry, fact in facts.items()
+        }
 
         added = [
             Entry(entry, fact.document, streams[fact.document], json_of(fact), needed_until[entry])
             for entry, fact in new.items()
         ]
-        changed = {entry: needed_until[entry] for entry in affected if stored[entry].needed_until != needed_until[entry]}
+        changed = {
+            entry: needed_until[entry] for entry in affected if stored[entry].needed_until != needed_until[entry]
+        }
         with self._store.writing() as connection:
             if (head := self.change(connection, **columns)) is not None:
                 entries.add(connection, number, added, new_links, _key_rows(new, keys))
@@ -212,7 +222,9 @@ class Ledger:
         """A tenant keeps the operator's documents no longer than its joins could."""
         seconds = None if self.account.quotas is None else self.account.quotas.join_window_seconds
         longest = _FOREVER - fact.time
-        return _FOREVER if seconds is None or seconds > longest.total_seconds() else fact.time + timedelta(seconds=seconds)
+        return (
+            _FOREVER if seconds is None or seconds > longest.total_seconds() else fact.time + timedelta(seconds=seconds)
+        )
 
     def _report_unreadable(self, document_id: str, cause: str) -> None:
         conditions = self.account.stages.publishing.conditions
@@ -246,6 +258,13 @@ class Ledger:
                     entries.delete(connection, number, set(deleted), keys)
             self.follow(head)
         return abandoned[-1] if len(abandoned) == _TIDIED_ENTRIES else None
+
+
+def unseen_before(account: Account, rule: Rule) -> datetime | None:
+    """The time before which retention has deleted the bank messages of a rule."""
+    stream = rule.selections[-1].stream
+    streams = account.scope.streams if stream is None else [stream]
+    return max(completeness.complete_since(account.store, streams).values(), default=None)
 
 
 def _entry_of(fact: Fact) -> int:

@@ -85,10 +85,9 @@ def _elements(name: str, texts: Iterable[str]) -> str:
 
 
 def _name_as_xml(name: Name) -> str:
-    return (
-        f"<name>{_elements('text', [name.text])}{_elements('reference', [name.text] * name.is_payment_reference)}</name>"
-    )
+    references = [name.text] if name.is_payment_reference else []
+    return f"<name>{_elements('text', [name.text])}{_elements('reference', references)}</name>"
 
 
 def _remittance_as_xml(remittance: Remittance) -> str:
-    return f"<payment>{''.join(map(_elements, ('text', 'structured', 'reference'), remittance))}</payment>"
+    return f"<payment>{''.join(map(_elements, ('text', 'structured', 'reference'), remittance, strict=True))}</payment>"

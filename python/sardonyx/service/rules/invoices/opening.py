@@ -13,23 +13,22 @@ from typing import Any
 from sardonyx.model import Subscription, from_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.changes import Definition
-from sardonyx.service.rules.queries import payment_rule_in
-from sardonyx.store.status import Status
 from sardonyx.service.joins import MOST_LISTED
-from sardonyx.service.rules.invoices.ledger import Ledger
-from sardonyx.store.reading import history
-from sardonyx.store.subscriptions import next_version
+from sardonyx.service.rules.invoices.ledger import Ledger, unseen_before
 from sardonyx.service.rules.invoices.reading import terms_of
+from sardonyx.service.rules.queries import payment_rule_in
 from sardonyx.service.rules.rule import Rule
 from sardonyx.service.summaries.rule_comments import comment_in
-from sardonyx.store import completeness
 from sardonyx.store.documents import is_storable
 from sardonyx.store.joins import included_samples, join_rebuilds, reported_requests
+from sardonyx.store.reading import history
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service.activity import unique_numbers
 from sardonyx.store.service.ledgers import balances, heads
 from sardonyx.store.service.ledgers.balances import State
 from sardonyx.store.service.ledgers.heads import Head
+from sardonyx.store.status import Status
+from sardonyx.store.subscriptions import next_version
 
 __all__ = ["former_second_alerts", "include", "left_out", "opening", "without_join"]
 
@@ -45,13 +44,11 @@ def opening(
     `known` is the subscription that the rule replaces. `replay` and `with_samples` are as in `Account.register`. A rule
     that has a ledger keeps it.
     """
-    assert rule.replies
     stored_id = account.scope.stored(name)
     now = account.clock.now()
-    bank_streams = account.scope.streams if rule.replies.stream is None else [rule.replies.stream]
-    unseen_before = max(completeness.complete_since(account.store, bank_streams).values(), default=None)
+    unseen = unseen_before(account, rule)
     is_join = known is not None and known.subscription.language == "xscl"
-    inherited = _inherited(account, known, rule, unseen_before) if known is not None and is_join else None
+    inherited = _inherited(account, known, rule, unseen) if known is not None and is_join else None
 
     def begin(connection: Any) -> None:
         number = heads.number_of(connection, stored_id)
@@ -63,7 +60,7 @@ def opening(
             return
         first = heads.newest_document(connection) + 1
         included_at = None if replay is False else now
-        heads.create(connection, Head(number, first_document=first, included_at=included_at, unseen_before=unseen_before))
+        heads.create(connection, Head(number, first_document=first, included_at=included_at, unseen_before=unseen))
         if replay and with_samples:
             included_samples.include(connection, account.scope, stored_id, [side.stream for side in rule.selections])
 
@@ -97,7 +94,7 @@ def include(ledger: Ledger) -> None:
 
 
 def _inherited(
-    account: Account, join: StoredSubscription, rule: Rule, unseen_before: datetime | None
+    account: Account, join: StoredSubscription, rule: Rule, unseen: datetime | None
 ) -> tuple[Head, list[State]]:
     """The ledger that continues a join, and the invoices that the join has reported or still awaits payments for.
 
@@ -116,11 +113,11 @@ def _inherited(
         has_included = began == from_microseconds(0)
         first = heads.first_document_since(connection, saved_at - terms.window if has_included else began)
         first = min([first, *(reported - samples)])
-        if unseen_before is not None:
-            first = max(first, heads.first_document_since(connection, unseen_before + terms.earlier))
+        if unseen is not None:
+            first = max(first, heads.first_document_since(connection, unseen + terms.earlier))
     # The state of a paused join cannot be asked.
-    included_at = join.suspended_at if has_included or unseen_before else None
-    head = Head(join.number, first_document=first, included_at=included_at, unseen_before=unseen_before)
+    included_at = join.suspended_at if has_included or unseen else None
+    head = Head(join.number, first_document=first, included_at=included_at, unseen_before=unseen)
     watched = sorted({*awaited, *reported, *samples})
     return head, [State(number, True, reported_return=last if number in reported else None) for number in watched]
 
@@ -142,7 +139,9 @@ def without_join(account: Account, known: StoredSubscription | None) -> Definiti
         return Status()
     if (rule := payment_rule_in(account, known.subscription)) is None:
         return Status()
-    return Definition(rule.subscription(account, known.subscription.subscription_id), known.wishes, known.delay, Status())
+    return Definition(
+        rule.subscription(account, known.subscription.subscription_id), known.wishes, known.delay, Status()
+    )
 
 
 def former_second_alerts(account: Account, name: str) -> list[StoredSubscription]:

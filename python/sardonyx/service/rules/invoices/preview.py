@@ -66,5 +66,4 @@ def preview(account: Account, rule: Rule, documents: int, *, with_samples: bool)
         notifications=len(overdue),
         open_deadlines=len(unpaid) - len(overdue),
         samples=sum(row.is_sample for row in rows),
-        looks_back=True,
     )

@@ -147,11 +147,13 @@ def _claim_query(invoices: Selection) -> str:
         "credited": _from("root", payable.credited),
     }
     is_claim = has_type(payable.type or invoices.type or vocabulary.default_type("absence"))
-    return f"for $root in /*[{is_claim}] return <claim>{''.join(map(_each, values, values.values()))}</claim>"
+    return (
+        f"for $root in /*[{is_claim}] return <claim>{''.join(map(_each, values, values.values(), strict=True))}</claim>"
+    )
 
 
 def _remittance(variable: str, texts: str, structured: Sequence[str], references: Sequence[str], step: str = "") -> str:
-    """An element with child elements is also read without their indentation, since a number may continue in the next."""
+    """An element with child elements is also read without their indentation, since a number may span two."""
     keep = f"[not(ancestor::{step})]" if step else ""
     return (
         _each("text", f"{texts}{keep} ! (string(), .[*[2]] ! string-join(*, ''))")
@@ -182,11 +184,15 @@ def _bookings_query(payments: Payments, direction: str) -> str:
     }
     parts = payments.parts
     texts = f"({stated}, {fallback})"
-    content = "".join(map(_each, values, values.values())) + money(_from("payment", payments.amounts))
-    content += _remittance("payment", texts, payments.structured, payments.creditor_references, parts.step if parts else "")
+    content = "".join(map(_each, values, values.values(), strict=True)) + money(_from("payment", payments.amounts))
+    content += _remittance(
+        "payment", texts, payments.structured, payments.creditor_references, parts.step if parts else ""
+    )
     if parts is not None:
         own = _from("part", (*parts.texts, *parts.structured))
-        inner = money(_from("part", [parts.amount])) + _remittance("part", own, parts.structured, parts.creditor_references)
+        inner = money(_from("part", [parts.amount])) + _remittance(
+            "part", own, parts.structured, parts.creditor_references
+        )
         content += f"{{for $part in $payment//{parts.step}[{parts.amount}] return <part>{inner}</part>}}"
     return (
         f"<bookings>{{for $payment in (//{transactions(payments, direction)} | //{returns(payments, direction)})\n"

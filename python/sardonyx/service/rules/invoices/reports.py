@@ -18,7 +18,7 @@ from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishTransaction
 from sardonyx.store.reading import history
 from sardonyx.store.records import StoredDocument
-from sardonyx.store.service.ledgers import balances, heads
+from sardonyx.store.service.ledgers import balances
 from sardonyx.store.service.ledgers.balances import State
 from sardonyx.store.service.ledgers.heads import Head
 from sardonyx.wording import duration
@@ -57,7 +57,9 @@ def report(ledger: Ledger, moment: datetime, losses: Sequence[Outage]) -> int:
         document_id = short(balance.number) if invoice is None else id_in_join(invoice)
         notifications.append(Notification(document_id, saved.subscription_id, name, result, kind="absence"))
         described[name] = _details(ledger, balance, invoice, outages)
-        reported.append(state._replace(reported_return=balance.last_return, report_at=None, overdue_since=balance.deadline))
+        reported.append(
+            state._replace(reported_return=balance.last_return, report_at=None, overdue_since=balance.deadline)
+        )
         if (size := size + len(result or "")) > _BATCH_BYTES:
             break
 

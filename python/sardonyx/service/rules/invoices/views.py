@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import datetime
 from typing import NamedTuple
 
@@ -53,7 +52,9 @@ def invoice_states(ledger: Ledger, documents: Sequence[StoredDocument]) -> dict[
     """By number, the states of the invoices among some documents that satisfy the rule's conditions."""
     with ledger.account.store.reading() as connection:
         own = balances.read(connection, ledger.saved.number, {document.number for document in documents})
-        latest = own | balances.read(connection, ledger.saved.number, {state.latest or 0 for state in own.values()} - own.keys())
+        latest = own | balances.read(
+            connection, ledger.saved.number, {state.latest or 0 for state in own.values()} - own.keys()
+        )
     if ledger.is_rebuilding:
         stream = ledger.rule.documents.stream
         unread = (document.number for document in documents if document.stream == stream and not document.is_sample)

@@ -56,7 +56,9 @@ def write(connection: sa.Connection, subscription: int, states: Iterable[State])
 def due(connection: sa.Connection, subscription: int, moment: datetime, limit: int) -> list[State]:
     """The first invoices that are to be reported at a moment."""
     query = _states(subscription).where(_IS_PENDING, _balance.report_at <= moment)
-    return [State(*row) for row in connection.execute(query.order_by(_balance.report_at, _balance.document).limit(limit))]
+    return [
+        State(*row) for row in connection.execute(query.order_by(_balance.report_at, _balance.document).limit(limit))
+    ]
 
 
 def next_deadline(connection: sa.Connection, subscription: int) -> datetime | None:
@@ -72,20 +74,26 @@ def pending(connection: sa.Connection, subscription: int, limit: int) -> Sequenc
         sa.select(SAMPLE_ID).where(_sample.number == _balance.document).scalar_subquery(),
     )
     query = sa.select(sa.func.coalesce(*names, ""), _balance.report_at)
-    query = query.where(_balance.subscription == subscription, _IS_PENDING).order_by(_balance.report_at, _balance.document)
+    query = query.where(_balance.subscription == subscription, _IS_PENDING).order_by(
+        _balance.report_at, _balance.document
+    )
     return [(name, moment) for name, moment in connection.execute(query.limit(limit))]
 
 
 def count_pending(connection: sa.Connection, subscriptions: Collection[int]) -> dict[int, int]:
     """The number of open deadlines in each of some ledgers that has any."""
-    query = sa.select(_balance.subscription, sa.func.count()).where(_balance.subscription.in_(subscriptions), _IS_PENDING)
+    query = sa.select(_balance.subscription, sa.func.count()).where(
+        _balance.subscription.in_(subscriptions), _IS_PENDING
+    )
     return {number: count for number, count in connection.execute(query.group_by(_balance.subscription))}  # noqa: C416
 
 
 def overdue(connection: sa.Connection, subscription: int, before: int, limit: int) -> Sequence[int]:
     """The numbers of the newest invoices below a number that are reported and still open."""
     query = sa.select(_balance.document).filter_by(subscription=subscription).where(_IS_OVERDUE)
-    return connection.scalars(query.where(_balance.document < before).order_by(_balance.document.desc()).limit(limit)).all()
+    return connection.scalars(
+        query.where(_balance.document < before).order_by(_balance.document.desc()).limit(limit)
+    ).all()
 
 
 def count_overdue(connection: sa.Connection, subscription: int, limit: int) -> int:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
@@ -143,7 +143,12 @@ def abandoned(connection: sa.Connection, subscription: int, after: int, limit: i
         _link.entry == _entry.entry,
         other.subscription == subscription,
         other.topic == _link.topic,
-        sa.or_(*(sa.exists().where(number == other.entry // _POSITIONS).correlate_except(number.table) for number in _NUMBERS)),
+        sa.or_(
+            *(
+                sa.exists().where(number == other.entry // _POSITIONS).correlate_except(number.table)
+                for number in _NUMBERS
+            )
+        ),
     )
     query = sa.select(_entry.entry).filter_by(subscription=subscription).where(_entry.entry > after)
     query = query.where(~_is_stored(_entry.document), ~has_partner)
@@ -156,7 +161,9 @@ def stored_documents(connection: sa.Connection, documents: set[int]) -> set[int]
     return {number for query in queries for (number,) in select_among(connection, query, documents)}
 
 
-def delete(connection: sa.Connection, subscription: int, numbers: set[int], keys: Iterable[tuple[int, int, int]]) -> None:
+def delete(
+    connection: sa.Connection, subscription: int, numbers: set[int], keys: Iterable[tuple[int, int, int]]
+) -> None:
     """Delete entries with their links and balances, and their keys, which are given as for `add`."""
     invoices = [document_of(number) for number in numbers]
     for column, values in ((_entry.entry, numbers), (_link.entry, numbers), (_balance.document, invoices)):

@@ -16,12 +16,14 @@ from sardonyx.store.reading.history import INLINE_SAMPLE, PUBLISHED
 from sardonyx.store.scope import Scope
 
 __all__ = [
+    "STOPPED",
     "Head",
     "SavedRule",
     "change",
     "create",
     "delete",
     "first_document_since",
+    "forget_samples",
     "head_of",
     "heads",
     "is_unchanged",
@@ -30,12 +32,13 @@ __all__ = [
     "newest_published",
     "number_of",
     "read_again",
+    "samples_of",
     "saved_rules",
     "unread",
-    "samples_of",
-    "forget_samples",
 ]
 
+STOPPED = 2**62
+"""The `last_document` of a ledger whose rule cannot run, so that retention does not wait for it."""
 _ledger = tables.ledger.c
 _subscription = tables.subscription.c
 _document = tables.document.c
@@ -136,7 +139,9 @@ def is_unchanged(connection: sa.Connection, rule: SavedRule) -> bool:
 
 def delete(connection: sa.Connection, subscription: int, version: int) -> None:
     """Delete a ledger, unless its subscription has changed after a version."""
-    if not connection.scalar(sa.select(sa.exists().where(_subscription.number == subscription, _subscription.version > version))):
+    if not connection.scalar(
+        sa.select(sa.exists().where(_subscription.number == subscription, _subscription.version > version))
+    ):
         for table in _OWN_TABLES:
             connection.execute(sa.delete(table).filter_by(subscription=subscription))
 
@@ -161,13 +166,17 @@ def unread(connection: sa.Connection, head: Head, scope: Scope, up_to: int, limi
     """The next unread rows, as in `history.newest_documents`: samples, or else documents up to a number."""
     streams = {head.invoice_stream, head.bank_stream}
     included = sa.select(*samples.COLUMNS, INLINE_SAMPLE, sa.true().label("is_sample")).where(
-        _included.subscription == head.subscription, _included.sample > head.last_sample, _sample.number == _included.sample
+        _included.subscription == head.subscription,
+        _included.sample > head.last_sample,
+        _sample.number == _included.sample,
     )
     if rows := connection.execute(included.order_by(_included.sample).limit(limit)).all():
         return rows
     page = PUBLISHED.where(_document.number > head.last_document, _document.number <= up_to)
     page = page.order_by(_document.number).limit(limit)
-    conditions = [scope.reads(_document.stream + "")] if None in streams else [_document.stream == name for name in streams]
+    conditions = (
+        [scope.reads(_document.stream + "")] if None in streams else [_document.stream == name for name in streams]
+    )
     pages = [connection.execute(page.where(condition)).all() for condition in conditions]
     return list(islice(heapq.merge(*pages, key=attrgetter("number")), limit))
 

@@ -236,7 +236,9 @@ class _Documents:
                     owed.note_holders(stream, held_documents.holders_of(connection, held))
                     chosen.append(among(connection, _document.number, sorted(witnesses.keys() - held.keys())))
         with suppress(OwedError):  # the next run finds these documents held
-            self.batches.delete_documents(stream, sa.and_(*chosen, *map(sa.not_, self._unfinished(stream, first, last))))
+            self.batches.delete_documents(
+                stream, sa.and_(*chosen, *map(sa.not_, self._unfinished(stream, first, last)))
+            )
         if held or owed.has_spans((tables.document, stream)):
             left = sa.select(sa.func.count()).where(
                 _document.stream == stream, _document.number.between(after + 1, last)
