@@ -198,8 +198,8 @@ def test_the_sentence_says_what_is_owed_and_why(settler):
     assert [settler.balances(UNPAID, *CASES[name][0])[0].sentence for name in names] == [
         "30 EUR has been paid. 70 EUR is still owed.",
         (
-            "A transfer of 100 EUR names this and other open invoices, but states no amount for each and does not cover "
-            "them. 100 EUR is still owed."
+            "A transfer of 100 EUR names this and other open invoices, but states no amount for each and does not "
+            "cover them. 100 EUR is still owed."
         ),
         "30 EUR has been paid. A payment of 70 EUR came back. 70 EUR is still owed.",
         "It is reduced by a credit note of 100 EUR.",

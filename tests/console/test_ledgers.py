@@ -129,7 +129,7 @@ def test_declined_invoices_take_their_payments_and_can_be_included_later(books):
     books.user.publish("ubl", "M-2", invoice("M-2", reference="Flat 7"))
     books.pay("Flat 7")
     assert books.states() == {"M-1": "paid", "M-2": "waiting", "R-1": "not watched", "S-1": ""}
-    (form,) = Form(books.user, "/subscriptions/unpaid").page.xpath("//form[button[. = 'Include them']]")
+    (form,) = Form(books.user, "/subscriptions/unpaid").page.xpath("//form[@id = 'left-out']")
     books.user.ok("POST", form.get("action"))
     assert "Include them" not in books.user.get("/subscriptions/unpaid")
     books.wait(31)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.store import tables
+from sardonyx.store.interests import IS_PAYMENT_RULE
 from sardonyx.store.joins import reported_requests
 from sardonyx.store.prefixes import has_prefix, prefix_of
 from sardonyx.store.reading.queries import MANY, Queries
@@ -75,7 +76,7 @@ def has_reader(queries: Queries, stream: str | None, *, only_stopped: bool = Fal
         reads = known.stream.is_distinct_from(queries.scope.stored_stream(NOTICES))
     else:
         is_filter_of_all = known.stream.is_(None) & (known.language != "xscl")
-        is_named = (known.language == "xscl") & known.query.contains(stream, autoescape=True)
+        is_named = ((known.language == "xscl") | IS_PAYMENT_RULE) & known.query.contains(stream, autoescape=True)
         reads = (known.stream == queries.scope.stored_stream(stream)) | is_filter_of_all | is_named
     if only_stopped:
         reads &= known.suspended_at.is_not(None)
