@@ -129,8 +129,10 @@ class _Books:
                 transfers.append(_Transfer(booked, currency, max(rest, Decimal()), names, frozenset(with_part)))
                 break
         self._standing[booking] = transfers
-        for key in {booking.payer_id, *(name for transfer in transfers for name in transfer.names)} - {""}:
-            self._payments[key].append(booking)
+        for name in {name for transfer in transfers for name in transfer.names}:
+            self._payments[name].append(booking)
+        if booking.payer_id:
+            self._payments[booking.payer_id].append(booking)
         for transfer in transfers:
             self._spend_all([transfer])
 

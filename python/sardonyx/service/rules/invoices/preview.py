@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from itertools import islice
 from operator import attrgetter
+from typing import Any
 
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.service.accounts.account import Account
@@ -34,7 +35,7 @@ def preview(account: Account, rule: Rule, documents: int, *, with_samples: bool)
         else history.newest_published(account.store, stream, account.scope)
         for stream in ([None] if None in streams else streams)
     )
-    rows = []
+    rows: list[Any] = []
     facts: list[Fact] = []
     errors = []
     cut_short = None

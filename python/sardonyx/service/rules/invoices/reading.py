@@ -15,7 +15,7 @@ from zoneinfo import ZoneInfo
 from sardonyx.broker import QuietBroker
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.joins.extraction import stated_times
-from sardonyx.model import Document, from_microseconds
+from sardonyx.model import Document, Language, from_microseconds
 from sardonyx.profiles.listing import day_of
 from sardonyx.profiles.rule_terms import Payments
 from sardonyx.service.accounts.account import Account
@@ -54,7 +54,7 @@ class Reader:
         self._direction = rule.direction
         invoices = rule.documents
         bank = rule.replies
-        self.queries = [
+        self.queries: list[tuple[str, str, Language, str | None]] = [
             ("selected", _filter(rule, invoices), "xpath3", invoices.stream),
             ("claim", _claim_query(invoices), "xquery", invoices.stream),
             ("message", _filter(rule, bank), "xpath3", bank.stream),

@@ -50,7 +50,7 @@ def write(connection: sa.Connection, subscription: int, states: Iterable[State])
     insert = dialect.insert(tables.invoice_balance)
     replaced = {name: insert.excluded[name] for name in State._fields[1:]}
     if rows := [{"subscription": subscription, **state._asdict()} for state in states]:
-        connection.execute(insert.on_conflict_do_update(["subscription", "document"], set_=replaced), rows)
+        connection.execute(insert.on_conflict_do_update(index_elements=["subscription", "document"], set_=replaced), rows)
 
 
 def due(connection: sa.Connection, subscription: int, moment: datetime, limit: int) -> list[State]:
@@ -64,7 +64,8 @@ def due(connection: sa.Connection, subscription: int, moment: datetime, limit: i
 def next_deadline(connection: sa.Connection, subscription: int) -> datetime | None:
     """The earliest deadline of a pending report."""
     query = sa.select(_balance.report_at).filter_by(subscription=subscription).where(_IS_PENDING)
-    return connection.scalar(query.order_by(_balance.report_at).limit(1))
+    first: datetime | None = connection.scalar(query.order_by(_balance.report_at).limit(1))
+    return first
 
 
 def pending(connection: sa.Connection, subscription: int, limit: int) -> Sequence[tuple[str, datetime]]:

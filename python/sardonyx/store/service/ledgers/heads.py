@@ -94,7 +94,8 @@ def head_of(connection: sa.Connection, subscription: int) -> Head | None:
 
 def number_of(connection: sa.Connection, subscription_id: str) -> int | None:
     """The number of the subscription with a stored id."""
-    return connection.scalar(sa.select(_subscription.number).filter_by(subscription_id=subscription_id))
+    number: int | None = connection.scalar(sa.select(_subscription.number).filter_by(subscription_id=subscription_id))
+    return number
 
 
 def create(connection: sa.Connection, head: Head) -> None:
