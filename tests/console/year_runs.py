@@ -52,8 +52,9 @@ def run_day(session, year, day, actions=()):
         Form(session.operator, _UNPAID).save(address="ana@example.org", discount=DISCOUNT, name="unpaid")
     for action in actions:
         session.operator.ok("POST", f"/v1/subscriptions/unpaid/{action}")
-    for stream, name, payload in year.documents.get(day, ()):
-        session.operator.publish(stream, name, payload)
+    for stream in ("ubl", "camt") if day % 2 else ("camt", "ubl"):
+        if payloads := {name: payload for own, name, payload in year.documents.get(day, ()) if own == stream}:
+            session.operator.publish_many(stream, payloads)
     for hours in (0, 2, 1) if session.service.stages.joins.status.has_joins else (3,):
         call(clock.move, timedelta(hours=hours))
         call(session.service.fire_deadlines)
