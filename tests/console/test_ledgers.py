@@ -250,9 +250,9 @@ def test_retention_spares_what_open_invoices_need_and_reopens_nothing(books):
     Form(books.user, "/alerts/new?alert=unpaid").save(window=21)
     book(books, "back", returned("R-3"))
     books.wait(30 * DAY)
+    assert books.reported() == ["S-1", "R-2", "R-3"]
     tidy(books)
     assert stored(books) == ["C-1", "R-2", "R-2", "R-3", "back"]
-    assert books.reported() == ["S-1", "R-2", "R-3"]
     book(books, "rest", entry(transaction("R-2"), amount="50.00"), entry(transaction("R-3, S-1"), amount="200.00"))
     assert books.first_page() == []
     books.wait(40 * DAY)

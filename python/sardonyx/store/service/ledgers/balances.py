@@ -50,7 +50,9 @@ def write(connection: sa.Connection, subscription: int, states: Iterable[State])
     insert = dialect.insert(tables.invoice_balance)
     replaced = {name: insert.excluded[name] for name in State._fields[1:]}
     if rows := [{"subscription": subscription, **state._asdict()} for state in states]:
-        connection.execute(insert.on_conflict_do_update(index_elements=["subscription", "document"], set_=replaced), rows)
+        connection.execute(
+            insert.on_conflict_do_update(index_elements=["subscription", "document"], set_=replaced), rows
+        )
 
 
 def due(connection: sa.Connection, subscription: int, moment: datetime, limit: int) -> list[State]:
