@@ -60,6 +60,35 @@ def test_a_secret_is_shown_only_briefly(site, monkeypatch):
     assert key_names(operator).count("app") == 1
 
 
+def test_no_secret_stays_in_memory_while_no_request_comes(site, monkeypatch):
+    def held():
+        outcomes = [result.outcome for result in forms._results.values()]
+        return repr([vars(outcome) if hasattr(outcome, "body") else outcome for outcome in outcomes])
+
+    monkeypatch.setattr("sardonyx.service.console.rendering.Submissions", lambda: forms)
+    forms = submissions.Submissions()
+    operator = site.start()
+    admin = Visitor(site)
+    sender(admin, "/sign-in", "/sign-in", key=operator.key)()
+    key = text_of(sender(admin, "/keys", "/keys", name="app", scopes="read")(), "secret")
+    sender(admin, "/endpoints", "/endpoints", headers="Token: hush", with_document="perhaps")()
+    assert [secret in held() for secret in (admin.cookie, key, "hush")] == [True, True, True]
+    monkeypatch.setattr(submissions, "_PAGE_SECONDS", 0)
+    site.client.portal.call(forms._forget_old)  # as the timer does
+    assert [secret in held() for secret in (admin.cookie, key, "hush")] == [False, False, False]
+
+
+def test_a_tenant_displaces_only_its_own_results(site, monkeypatch):
+    monkeypatch.setattr(submissions, "_KEPT_BYTES", 100_000)
+    operator = site.start()
+    create = sender(Visitor(site, operator.key), "/keys", "/keys", name="app", scopes="read")
+    secret = text_of(create(), "secret")
+    acme = Visitor(site, site.tenant("acme").key)
+    pages = [sender(acme, "/keys", "/keys", name=f"key {number}", scopes="read")() for number in range(15)]
+    assert 'id="secret"' not in acme.get(pages[0].url.raw_path.decode()).text
+    assert (text_of(create(), "secret"), key_names(operator).count("app")) == (secret, 1)
+
+
 def test_the_second_click_gets_the_answer_of_the_first(site):
     operator = site.start()
     admin = Visitor(site, operator.key)

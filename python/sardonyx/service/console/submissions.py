@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import time
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable
+from sys import getsizeof
 from typing import NamedTuple
 from urllib.parse import quote, urlencode
 
@@ -30,8 +31,9 @@ _SENT = "sent"
 _PREVIEWS = ("/try", "/alerts/new")
 """These forms are also sent for previews, which do no work. Their routes rebuild them from the values."""
 _PAGE_SECONDS = 60
-"""How long a result page is shown. It may hold a new secret."""
+"""How long a result is kept whole. A page may hold a new secret, a response a session, and a refusal a password."""
 _KEPT_SECONDS = 3600
+"""How long a signed-in user's repeated request is recognised. After `_PAGE_SECONDS` it gets only a redirect."""
 _KEPT_BYTES = 16 * 2**20
 _ENTRY_BYTES = 1024
 _ANONYMOUS_FORM = BodyLimit(16 * 1024, "", 0)
@@ -42,7 +44,11 @@ Handler = Callable[[Request], Awaitable[Response]]
 class _Result(NamedTuple):
     key_number: int | None
     """The API key or session that has sent the form."""
+    account: str | None
+    """The prefix of that key's account; None without a key."""
     outcome: Response | Refusal
+    location: str | None
+    """Where a late repeat leads; None if it is handled as a new request."""
     size: int
     kept_at: float
 
@@ -52,7 +58,9 @@ class Submissions:
 
     def __init__(self) -> None:
         self._results: OrderedDict[str, _Result] = OrderedDict()
-        self._size = 0
+        self._whole: OrderedDict[str, None] = OrderedDict()
+        """The digests of the results that may hold secrets, oldest first."""
+        self._sizes = Counter[str | None]()
         self._running: dict[str, asyncio.Event] = {}
 
     async def answer(self, request: Request, handle: Handler) -> Response:
@@ -85,7 +93,7 @@ class Submissions:
         if page and result is not None and result.key_number == _key_number(request):
             if isinstance(result.outcome, Refusal):
                 return _with_tickets(await handle(request), page, result.outcome)
-            if time.monotonic() - result.kept_at < _PAGE_SECONDS:
+            if isinstance(result.outcome, HTMLResponse):
                 return _with_tickets(result.outcome, page)
         return _with_tickets(await handle(request), page)
 
@@ -98,27 +106,59 @@ class Submissions:
                 response = _with_body(response, with_retry(bytes(response.body).decode(), values))
             return _with_tickets(response, ticket.page)
         if response.status_code < 400:
-            self._keep(digest, request, response, len(response.body))
+            location = None if _key_number(request) is None else response.headers.get("location", ticket.page or "/")
+            size = len(response.body) + sum(len(value) for _, value in response.raw_headers)
+            self._keep(digest, request, response, size, location)
             return _after_success(response, ticket, digest)
         refusal = Refusal(ticket.form, values, reason)
         if reason is None or not ticket.page:  # the route has made a page with the form and the error
             return _with_tickets(response, ticket.page, refusal._replace(reason=None))
-        self._keep(digest, request, refusal, sum(_ENTRY_BYTES + len(name) + len(value) for name, value in values))
+        self._keep(digest, request, refusal, sum(_ENTRY_BYTES + getsizeof(name + value) for name, value in values))
         return _redirect(ticket, digest)
 
-    def _keep(self, digest: str, request: Request, outcome: Response | Refusal, size: int) -> None:
-        if (replaced := self._results.pop(digest, None)) is not None:
-            self._size -= replaced.size
-        self._results[digest] = _Result(_key_number(request), outcome, size + _ENTRY_BYTES, time.monotonic())
-        self._size += size + _ENTRY_BYTES
+    def _keep(
+        self, digest: str, request: Request, outcome: Response | Refusal, size: int, location: str | None = None
+    ) -> None:
+        self._forget(digest)
+        key_number = _key_number(request)
+        account = None if key_number is None else request.state.account.scope.prefix
+        result = _Result(key_number, account, outcome, location, size + _ENTRY_BYTES, time.monotonic())
+        self._results[digest] = result
+        self._whole[digest] = None
+        self._sizes[account] += result.size
+        self._make_room(digest)
+        asyncio.get_running_loop().call_later(_PAGE_SECONDS + 1, self._forget_old)  # also if no request follows
+
+    def _make_room(self, spared: str) -> None:
+        """The account that holds the most loses its oldest results, so that it displaces no other account's."""
+        while self._sizes.total() > _KEPT_BYTES:
+            ((largest, _),) = self._sizes.most_common(1)
+            oldest = next(digest for digest, result in self._results.items() if result.account == largest)
+            if oldest == spared:
+                return
+            self._forget(oldest)
+
+    def _forget(self, digest: str) -> None:
+        if (result := self._results.pop(digest, None)) is not None:
+            self._whole.pop(digest, None)
+            self._sizes[result.account] -= result.size
+            if not self._sizes[result.account]:
+                del self._sizes[result.account]
 
     def _forget_old(self) -> None:
-        while self._results:
-            oldest = next(iter(self._results.values()))
-            is_crowded = self._size > _KEPT_BYTES and len(self._results) > 1
-            if not is_crowded and time.monotonic() - oldest.kept_at < _KEPT_SECONDS:
-                return
-            self._size -= self._results.popitem(last=False)[1].size
+        now = time.monotonic()
+        while (
+            self._whole and now - (result := self._results[digest := next(iter(self._whole))]).kept_at >= _PAGE_SECONDS
+        ):
+            if result.location is None:
+                self._forget(digest)
+            else:
+                del self._whole[digest]
+                size = _ENTRY_BYTES + 2 * len(result.location)
+                self._results[digest] = result._replace(outcome=RedirectResponse(result.location, 303), size=size)
+                self._sizes[result.account] += size - result.size
+        while self._results and now - self._results[digest := next(iter(self._results))].kept_at >= _KEPT_SECONDS:
+            self._forget(digest)
 
 
 async def _with_bounded_body(request: Request) -> Request:
