@@ -18,6 +18,12 @@ TOKYO = {"Cookie": "sardonyx_zone=Asia/Tokyo|540"}
 EVENING = datetime(2026, 5, 1, 20, tzinfo=UTC)
 
 
+def in_zone(zone, convert, text):
+    context = copy_context()
+    context.run(times.adopt_zone, Request({"type": "http", "headers": []}), zone)
+    return context.run(convert, text)
+
+
 def set_times(site, table, **values):
     with site.service.store.writing() as connection:
         connection.execute(table.update().values(values))
@@ -86,6 +92,8 @@ def test_delivering_again_reads_the_users_time(site, since, replayed):
             "2026-05-01 01:00 until about 2026-05-01 02:00 UTC",
             "2026-05-01 10:00 until about 2026-05-01 11:00 JST",
         ),
+        (times.local_times, "2026-05-01 20:00 UTC+02:00", "2026-05-01 20:00 UTC+02:00"),
+        (times.own_times, "1 May 2026, 20:00 UTC -5", "1 May 2026, 20:00 UTC -5"),
         (times.local_times, "2026-13-01 20:00 UTC", "2026-13-01 20:00 UTC"),
         (times.local_times, "9999-12-31 23:00 UTC", "9999-12-31 23:00 UTC"),
         (
@@ -96,7 +104,23 @@ def test_delivering_again_reads_the_users_time(site, since, replayed):
     ],
 )
 def test_the_times_in_messages(convert, text, shown):
-    context = copy_context()
-    request = Request({"type": "http", "headers": []})
-    context.run(times.adopt_zone, request, "Asia/Tokyo")
-    assert context.run(convert, text) == shown
+    assert in_zone("Asia/Tokyo", convert, text) == shown
+
+
+def test_a_period_across_a_change_of_the_clocks_names_both_zones():
+    shown = in_zone("Europe/Zurich", times.local_times, "2026-10-25 00:45 until about 2026-10-25 01:15 UTC")
+    assert shown == "2026-10-25 02:45 CEST until about 2026-10-25 02:15 CET"
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("2026-01-15T02:30", "2026-01-15T01:30Z"),
+        ("2026-03-29T02:30", "2026-03-29T00:30Z"),
+        ("2026-03-29T03:00", "2026-03-29T01:00Z"),
+        ("2026-10-25T02:30", "2026-10-25T00:30Z"),
+        ("2026-10-25T02:30+01:00", "2026-10-25T01:30Z"),
+    ],
+)
+def test_a_skipped_or_repeated_time_has_its_earlier_reading(typed, meant):
+    assert in_zone("Europe/Zurich", times.read_time, typed) == datetime.fromisoformat(meant)

@@ -20,8 +20,10 @@ _COOKIE = "sardonyx_zone"
 _ZONE: ContextVar[tzinfo] = ContextVar("zone", default=UTC)
 _STAMP = r"\d{4}-\d\d-\d\d \d\d:\d\d(?::\d\d)?"
 _FIELD = r"\d\d? [A-Z][a-z]+ \d{4}, \d\d:\d\d"
-_IN_MESSAGE = re.compile(rf"\b(?:({_STAMP})( until about ))?({_STAMP}|{_FIELD}) UTC\b")
-_IN_DOCUMENT = re.compile(rf"\b(?:{_FIELD}|(?:The deadline was|It was reached at) {_STAMP}) UTC\b")
+_UTC = r" UTC\b(?! ?[-+\u2212][0-9])"
+"""Not the start of an offset, such as `UTC+02:00`."""
+_IN_MESSAGE = re.compile(rf"\b(?:({_STAMP})( until about ))?({_STAMP}|{_FIELD}){_UTC}")
+_IN_DOCUMENT = re.compile(rf"\b(?:{_FIELD}|(?:The deadline was|It was reached at) {_STAMP}){_UTC}")
 
 
 def adopt_zone(request: Request, default: str) -> None:
@@ -46,9 +48,12 @@ def local(moment: datetime) -> datetime:
 
 
 def read_time(text: str) -> datetime:
-    """A time that the user has typed, in UTC. Raises `ValueError` and `OverflowError`."""
+    """The start of a period as the user has typed it, in UTC. Raises `ValueError` and `OverflowError`.
+
+    A time that the clocks repeat or skip has two readings. The earlier counts, so that the period misses nothing.
+    """
     moment = datetime.fromisoformat(text)
-    return (moment if moment.tzinfo else moment.replace(tzinfo=user_zone())).astimezone(UTC)
+    return min(moment.replace(tzinfo=moment.tzinfo or user_zone(), fold=fold).astimezone(UTC) for fold in (0, 1))
 
 
 def local_times(message: object) -> str:
@@ -63,7 +68,11 @@ def local_times(message: object) -> str:
 
     def replace(found: re.Match[str]) -> str:
         with suppress(ValueError):
-            return (convert(found[1], "") + found[2] if found[1] else "") + convert(found[3], " %Z")
+            end = convert(found[3], " %Z")
+            if not found[1]:
+                return end
+            start = convert(found[1], " %Z")
+            return start.removesuffix(end[end.rindex(" ") :]) + found[2] + end  # the clocks may change in between
         return found[0]
 
     return _IN_MESSAGE.sub(replace, str(message))
