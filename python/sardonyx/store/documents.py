@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from itertools import pairwise
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -328,6 +328,27 @@ class Origin(NamedTuple):
     timestamp: datetime | None = None
 
 
+class Uploader(NamedTuple):
+    """Who has uploaded the file of a dead letter in the console, and how. It is stored as `Origin.source_id`."""
+
+    prefix: str
+    """That of the account."""
+    is_sample: bool
+
+    @property
+    def source_id(self) -> str:
+        """The stored form."""
+        return f"upload {'samples' if self.is_sample else 'publish'} {self.prefix}"
+
+    @classmethod
+    def of(cls, origin: Origin) -> Self | None:
+        """None unless the dead letter is that of an upload."""
+        match (origin.source_id or "").split(" "):
+            case ["upload", "samples" | "publish" as mode, prefix]:
+                return cls(prefix, mode == "samples")
+        return None
+
+
 def storable_time(moment: datetime | None) -> datetime | None:
     """None in place of a time that the store cannot hold."""
     return None if refusal(Document("", None, None, moment)) else moment
@@ -344,6 +365,8 @@ def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter
         "document_id": None if refusal(document) else document.document_id,
         "stream": (document.stream or "") if is_storable(document.stream or "") else None,
     }
+    if origin is not None and Uploader.of(origin):  # a retry has the rights and the mode of the uploader
+        row["source_id"] = origin.source_id
     if len(payload or b"") > _LARGE_BYTES:
         connection.info["has_large_parameters"] = True
     engines.lock(connection, Lock.QUARANTINE)  # another writer may have the same document

@@ -2,14 +2,16 @@
 
 import io
 import zipfile
+from datetime import UTC, datetime
 
 import pytest
 from lxml import html
 from pypdf import PdfWriter
 
 from sardonyx.profiles import Profile
+from sardonyx.store.joins.lookup import JoinLookup
 from tests.service.documents.conftest import index, invoice, names, upload
-from tests.service.tenants.conftest import on_both
+from tests.service.tenants.conftest import User, on_both
 from tests.service.tenants.visitor import text_of
 
 STATEMENT = Profile.load("camt").sample("statement.xml")
@@ -53,10 +55,59 @@ def test_a_broken_file_is_a_dead_letter_and_is_corrected_into_its_stream(site, m
 def test_the_corrected_sample_of_a_tenant_stays_its_own(site):
     operator = site.start(streams={"in": UBL, "out": UBL})
     acme = site.tenant("acme", ["in", "out"], publish_streams=["in", "out"])
-    assert "operator of this service has a copy" in text_of(upload(acme, invoice("R-1") + "<cut"))
+    assert "kept under Dead letters" in text_of(upload(acme, invoice("R-1") + "<cut"))
     assert "one of in, out" in text_of(correct(operator, "<cut", ""))
     correct(operator, "<cut", "", stream="out")
     assert names(acme, "show=samples&stream=out") == ["R-1"]
+
+
+@on_both
+def test_the_broken_sample_of_a_tenant_is_private(site):
+    operator = site.start(streams={"bills": UBL})
+    acme = site.tenant("acme", ["bills"], publish_streams=["bills"])
+    upload(acme, invoice("R-1") + "<cut", stream="bills")
+    page = letter_page(acme)
+    clerk = User(site, site.service.keys.make("clerk", ["read"]))
+    for other in (clerk, site.tenant("other", ["bills"], publish_streams=["bills"])):
+        assert (other.get("/v1/dead-letters"), other.ask("GET", f"{page}/payload").status_code) == ([], 404)
+        assert "was refused" not in other.get("/documents?q=R-1")
+    assert "/subscriptions/%40acme" not in operator.get(page) + operator.get("/dead-letters")
+
+    subscriber = User(site, site.service.keys.make("subscriber", ["subscribe"], tenant="acme"))
+    assert "needs the scope 'publish'" in text_of(correct(subscriber, "<cut", ""))
+    correct(acme, "<cut", "")
+    assert (names(acme, "show=samples"), names(clerk, "show=samples")) == (["R-1"], [])
+
+
+def test_no_file_of_a_removed_tenant_is_uploaded_with_the_operators_rights(site):
+    operator = site.start(streams={"bills": UBL})
+    acme = site.tenant("acme", [], publish_streams=["bills"])
+    upload(acme, invoice("R-1") + "<cut")
+    assert "operator of this service has a copy" in text_of(upload(acme, invoice("R-2") + "<cut", mode="publish"))
+    operator.ok("DELETE", "/v1/tenants/acme")
+    assert ("has been removed" in text_of(correct(operator, "<cut", "")), streams_of(site)) == (True, [])
+
+
+def test_each_uploader_has_a_dead_letter_of_the_same_file(site):
+    operator = site.start()
+    upload(operator, "<cut>")
+    for user in (operator, site.tenant("acme", [], publish_streams=["bills"]), site.tenant("reader")):
+        upload(user, "<cut>", mode="publish")
+    assert len(operator.get("/v1/dead-letters")) == 3, "none for the tenant that may publish to no stream"
+
+
+def test_the_api_does_not_publish_a_refused_sample(site):
+    upload(site.start(broker={"limits": {"depth": 2}}), "<a><b><c><d/></c></b></a>")
+    user = site.start()
+    assert "is an uploaded file" in user.refused(422, "POST", f"/v1{letter_page(user)}")
+    user.ok("POST", letter_page(user), data={"do": "publish"})
+    assert [document.is_sample for document in site.service.documents(with_samples=True)] == [True]
+
+
+@pytest.mark.parametrize(("mode", "missed"), [("samples", 0), ("publish", 1)])
+def test_joins_miss_no_broken_sample(site, mode, missed):
+    upload(site.start(), "<cut>", stream="shop", mode=mode)
+    assert len(JoinLookup(site.service.store).missed(datetime(2000, 1, 1, tzinfo=UTC))) == missed
 
 
 def test_a_damaged_member_costs_no_other_member(site):
@@ -143,6 +194,15 @@ def test_a_tenant_uploads_only_to_its_own_streams(site):
     assert ("none of your streams takes files of the format camt" in response.text, streams_of(site)) == (True, [])
     upload(site.tenant("wide", [], publish_streams=["bills", "bank"]), invoice("R-1"), STATEMENT, stream="bills")
     assert streams_of(site) == ["bank", "bills"]
+
+
+def test_a_tenant_is_asked_before_a_statement_goes_to_a_stream_without_a_profile(site):
+    site.start(streams={"bills": UBL})
+    acme = site.tenant("acme", [], publish_streams=["bills", "orders"])
+    (menu,) = html.fromstring(upload(acme, invoice("R-1"), STATEMENT, stream="bills").text).xpath("//select")
+    assert (menu.value_options[1:], streams_of(site)) == (["orders"], [])
+    upload(acme, invoice("R-1"), STATEMENT, stream="bills", **{menu.name: "orders"})
+    assert streams_of(site) == ["bills", "orders"]
 
 
 @on_both

@@ -42,12 +42,12 @@ class Place(NamedTuple):
 
 
 class StreamChoiceError(SettingsError):
-    """Several streams take some of the uploaded files."""
+    """The uploader must choose the stream for some of the files."""
 
     def __init__(self, options: Mapping[str, Sequence[str]]) -> None:
         """`options` has the streams by format. The empty name stands for unknown formats."""
         choices = (f"for {name or 'unknown'} files, one of {', '.join(streams)}" for name, streams in options.items())
-        super().__init__(f"several streams take such documents; choose {'; '.join(choices)}")
+        super().__init__(f"choose a stream: {'; '.join(choices)}")
         self.options = options
 
 
@@ -105,6 +105,8 @@ def streams_of_upload(
     """
     if stream:
         _check_stream(account, stream)
+    elif account.tenant_id is not None and not open_streams(account):
+        raise SettingsError("you may publish to no stream; ask the operator for one")
     own = account.stages.intake.profile(stream) if stream else None
     formats = {profile.name for profile, _ in files if profile is not None}
     is_contested = bool(stream) and stream != _FEEDS and len(formats) > 1 and is_new(account, stream)
@@ -119,7 +121,9 @@ def streams_of_upload(
             options = list(dict.fromkeys([*([stream] if is_contested else []), *_streams_for(account, name)]))
             placed[name] = chosen[name] if chosen.get(name) in options else options[0]
             _check_stream(account, placed[name])
-            if len(options) > 1:
+            # A tenant's stream without a profile may be meant for other documents, and other tenants may read it.
+            is_guess = bool(stream and account.tenant_id) and account.stages.intake.profile(options[0]) is None
+            if len(options) > 1 or is_guess:
                 questions[name] = options
         return placed[name]
 

@@ -20,6 +20,7 @@ from sardonyx.service.tenants.registry import Owner
 from sardonyx.settings import Limits
 from sardonyx.store import Store
 from sardonyx.store.db.failures import retried
+from sardonyx.store.documents import Uploader
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.notifications import resolving
 from sardonyx.store.outcomes import DocumentOutcomes
@@ -28,7 +29,7 @@ from sardonyx.store.records import Published
 from sardonyx.store.sizes import size_of
 from sardonyx.store.sources import origin_of
 
-__all__ = ["refused_message", "retry"]
+__all__ = ["refused_message", "retry", "uploader_of"]
 
 
 def refused_message(queries: Queries, number: int, limits: Limits) -> tuple[Message, str | None] | None:
@@ -39,6 +40,11 @@ def refused_message(queries: Queries, number: int, limits: Limits) -> tuple[Mess
     labels = {"content_type": origin.content_type, "content_encoding": origin.content_encoding}
     message = Message(payload, name or "", timestamp=origin.timestamp, stream=stream)
     return decoded(message._replace(**labels), limits), origin.source_id
+
+
+def uploader_of(queries: Queries, number: int) -> Uploader | None:
+    """None unless the account has this dead letter, and it is that of an uploaded file."""
+    return None if queries.dead_letter(number) is None else Uploader.of(origin_of(queries.store, number))
 
 
 def retry(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from itertools import islice
 from typing import Annotated, Any
@@ -18,6 +19,7 @@ from sardonyx.publishing.identity import causal_order
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.retries import uploader_of
 from sardonyx.service.api.description import BYTES, downloadable, operation_id
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState, Time
 from sardonyx.service.api.pages import story_response
@@ -257,6 +259,9 @@ def router(service: Service) -> APIRouter:
 
         That uses its current query, alone on the caller's budget. On success the dead letter is gone.
         """
+        if await asyncio.to_thread(uploader_of, account, number):  # it may be a sample, and have no stream yet
+            detail = f"the dead letter {number} is an uploaded file; retry it on the console's page Dead letters"
+            raise Problem(422, "invalid_request", detail)
         published = await account.replay(number)
         if published is None:
             raise Problem(404, "unknown_dead_letter", f"there is no dead letter {number} that can be retried")

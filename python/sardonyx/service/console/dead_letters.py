@@ -19,9 +19,9 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import UPLOADS
-from sardonyx.service.accounts.retries import refused_message
+from sardonyx.service.accounts.retries import refused_message, uploader_of
 from sardonyx.service.console.corrections import corrected_payload, editable_text
-from sardonyx.service.console.listing.uploading import Uploading, upload_of
+from sardonyx.service.console.listing.uploading import Uploading
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, attachment, lines
 from sardonyx.service.console.states import endpoints_named
@@ -60,7 +60,7 @@ async def _again(
     Raises `InvalidFieldError` and `SettingsError`.
     """
     account: Account = request.state.account
-    upload = await asyncio.to_thread(upload_of, account, number)
+    upload = await asyncio.to_thread(uploader_of, account, number)
     if upload is None and not text:
         return await account.replay(number)
     if (known := await asyncio.to_thread(refused_message, account, number, account.settings.broker.limits)) is None:
@@ -77,11 +77,17 @@ async def _again(
         if gone is not None and (answer.refused is None or gone != number):
             await asyncio.to_thread(account.discard, gone)
         return answer
+    if not request.state.key.allows("publish"):
+        raise InvalidFieldError("retrying an upload needs the scope 'publish'")
+    if (uploader := account.account_of(upload.prefix)).scope.prefix != upload.prefix:
+        raise InvalidFieldError("the tenant that uploaded the file has been removed; discard the dead letter")
     request.state.body_limit = BodyLimit(account.settings.broker.limits.document_bytes, "", 1)  # as for an upload
-    uploading = Uploading(service, request, *upload)
+    uploading = Uploading(service, request, uploader, "samples" if upload.is_sample else "publish")
     await uploading.store([(name, payload)], _upload_stream(message.stream) if stream is None else stream.strip(), {})
     if uploading.report.refused:
         return Published(name, message.stream, 0, refused=uploading.report.refused[0][1], dead_letter=number)
+    if not uploading.report.streams:
+        raise InvalidFieldError("the file has no documents; discard the dead letter")
     await asyncio.to_thread(account.discard, number)
     target, stored = next(iter(uploading.report.streams.items()))
     return Published(name, target, 0, stored.example)
@@ -161,7 +167,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             raise HTTPException(404, f"there is no dead letter {number}; it may have been retried or discarded")
         known = refused_message(account, number, account.settings.broker.limits)
         is_file = known is not None and is_packed(known[0].payload or b"")
-        upload = upload_of(account, number)
+        upload = uploader_of(account, number)
         text = "" if known is None or is_file else editable_text(as_bytes(known[0].payload))
         shown, left_out = lines(text, _fault(text, letter.line, letter.column))
         return pages(
@@ -176,7 +182,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             text=corrected or (text if len(text) <= _EDITABLE else ""),
             refused=refused,
             is_packed=is_file,
-            is_sample=upload is not None and upload[1] == "samples",
+            is_sample=upload is not None and upload.is_sample,
             upload_stream=None if upload is None else _upload_stream(letter.stream),
         )
 

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sardonyx.model import Document, from_microseconds
 from sardonyx.store import tables
 from sardonyx.store.contents import select_among
-from sardonyx.store.documents import UNREADABLE
+from sardonyx.store.documents import UNREADABLE, Uploader
 from sardonyx.store.joins import included_samples, join_rebuilds
 from sardonyx.store.joins.orphans import NO_PUBLISHER
 from sardonyx.store.lookup import Found
@@ -37,7 +37,11 @@ WITH RECURSIVE known (name) AS (
 UNTIMED = ("timestamp", "future_timestamp")
 """The kinds of dead letters about stored documents whose time joins cannot use."""
 _letter = tables.dead_letter.c
-_IS_REFUSED = _letter.kind.in_(sorted({*UNREADABLE, "document_differs"})) & _letter.subscription_id.is_(None)
+_IS_REFUSED = (
+    _letter.kind.in_(sorted({*UNREADABLE, "document_differs"}))
+    & _letter.subscription_id.is_(None)
+    & _letter.source_id.is_distinct_from(Uploader("", is_sample=True).source_id)  # no join awaits a sample
+)
 _ABOUT = (_letter.kind, sa.func.coalesce(_letter.stream, _document.stream), _letter.subscription_id)
 _IS_RECENT = _letter.refused_at >= sa.bindparam("since")
 _MISSED = (

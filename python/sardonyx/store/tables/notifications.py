@@ -106,7 +106,8 @@ dead_letter = Table(
 
 The service does not store a document that it refuses: its id, stream and bytes are here. `endpoint` is one that refused
 a `notification`. If `payload` is a message that its source has not decoded, `source_id` and the two headers say how to
-read it. `timestamp` is the event time that the document came with.
+read it. `timestamp` is the event time that the document came with. A tenant's broken sample has that tenant's prefix
+alone as its `subscription_id`, which makes it the tenant's.
 """
 
 index_by_tenant(dead_letter, "subscription_id", "number")

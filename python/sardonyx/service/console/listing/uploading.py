@@ -27,15 +27,13 @@ from sardonyx.service.rules import RuleWatch
 from sardonyx.service.service import Service
 from sardonyx.store import samples
 from sardonyx.store.charsets import charset_of
+from sardonyx.store.documents import Uploader
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.sources import origin_of
 
-__all__ = ["Mode", "Uploading", "upload_of"]
+__all__ = ["Mode", "Uploading"]
 
 _SAMPLES_AT_A_TIME = 200
 """Documents are published between two transactions."""
-_ORIGIN = "upload"
-"""The source of a broken file's dead letter is this word, the mode and the uploader's prefix, with spaces between."""
 
 Mode = Literal["samples", "publish"]
 
@@ -98,13 +96,18 @@ class Uploading:
             await self._publish(named, self._service._rule_watch)
 
     def keep_broken(self, stream: str) -> None:
-        """After `store`, write a dead letter for each file that could not be read. It blocks."""
+        """After `store`, write a dead letter for each file that could not be read. It blocks.
+
+        A tenant's samples are private, so their dead letters are the tenant's.
+        """
         if self._broken:
             account = self._account
             account.stages.publishing.check_room()
-            source = f"{_ORIGIN} {self._mode} {account.scope.prefix}"
+            uploader = Uploader(account.scope.prefix, self._mode == "samples")
+            owner = uploader.prefix if uploader.is_sample and uploader.prefix else None
+            broken = [(message, replace(letter, subscription_id=owner)) for message, letter in self._broken]
             with account.store.writing() as connection:
-                account.stages.intake.quarantine(connection, self._broken, stream or UPLOADS, source)
+                account.stages.intake.quarantine(connection, broken, stream or UPLOADS, uploader.source_id)
 
     def _read(
         self, files: Iterable[tuple[str, bytes]], stream: str, chosen: Mapping[str, str]
@@ -225,14 +228,6 @@ class Uploading:
         with self._account.metered():
             identified = zip(stating, with_final_ids([*stating.values()], FILES, references), strict=True)
             return {position: final.document for position, final in identified if final.is_revision}
-
-
-def upload_of(account: Account, dead_letter: int) -> tuple[Account, Mode] | None:
-    """Who has uploaded the file of one of the operator's dead letters, and how; None for other letters. It blocks."""
-    match (origin_of(account.store, dead_letter).source_id or "").split(" "):
-        case [origin, mode, prefix] if origin == _ORIGIN and account.tenant_id is None:
-            return account.account_of(prefix), "samples" if mode == "samples" else "publish"
-    return None
 
 
 def _format_of(payload: bytes, custom: Sequence[Profile]) -> Profile | None:
