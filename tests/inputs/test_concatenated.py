@@ -53,7 +53,63 @@ def test_a_damaged_document_is_one_dead_letter(damaged):
     assert len(tables["dead_letters"]) == 1
 
 
-@pytest.mark.parametrize("text", ["<a n='1'><b/></a><c n='2'/></a>", "<a n='1'/>text", "<a n='1'><a n='2'/><a n='3'/>"])
+@pytest.mark.parametrize("end", ["<grant n", "<title>Pum", "</title>", "</gra"])
+@pytest.mark.parametrize(("count", "limit"), [(2, 10_000), (4, 10_000), (4, 300)])
+def test_a_truncated_first_document_is_one_dead_letter(end, count, limit):
+    first, *others = grants(count)
+    Path("week.xml").write_text("".join([first[: first.index(end)], end, *others]), "utf-8")
+    tables = read_tables("week.xml", NUMBER, limits=Limits(document_bytes=limit))
+    with pytest.warns(UserWarning, match="dead letter"):
+        assert tables["documents"].column(1).to_pylist() == list(range(1, count))
+    assert len(tables["dead_letters"]) == 1
+
+
+@pytest.mark.parametrize("section", ["<!--{}-->", "<![CDATA[{}]]>", "<?note {}?>"])
+@pytest.mark.parametrize("quoted", ["<a>", "</a><?xml version='1.0' ><a n='9'>", "<?xml version='1.0' ><a n='9'/>"])
+def test_tags_and_declarations_in_a_section_are_text(section, quoted):
+    document = f"<a n='1'>{section.format(quoted)}</a>"
+    files = {"one.xml": document, "two.xml": document * 2, "cut.xml": document.removesuffix("</a>")}
+    for name, text in files.items():
+        Path(name).write_text(text)
+    tables = read_tables(list(files), NUMBER)
+    with pytest.warns(UserWarning, match="dead letter"):
+        assert tables["documents"]["document_id"].to_pylist() == ["one.xml", "two.xml@0", f"two.xml@{len(document)}"]
+    assert tables["dead_letters"]["document_id"].to_pylist() == ["cut.xml"]
+
+
+@pytest.mark.parametrize("fields", [None, NUMBER], ids=["drafted", "given"])
+@pytest.mark.parametrize("repair", [False, True])
+def test_the_documents_keep_their_place_among_many_small_files(fields, repair):
+    Path("in").mkdir()
+    documents = grants(200)
+    for n in range(0, 200, 2):
+        Path(f"in/{n:03}.xml").write_text(documents[n] + documents[n + 1] * (n % 50 == 48), "utf-8")
+    table = read_tables("in", fields, samples=1 if fields is None else 1000, limits=Limits(repair=repair))["documents"]
+    assert table.column(1).to_pylist() == [n for n in range(200) if n % 2 == 0 or n % 50 == 49]
+    assert table["document_id"].to_pylist()[23:25] == ["in/046.xml", f"in/048.xml@{len(PROLOG)}"]
+
+
+def test_a_file_with_one_document_is_not_searched_and_the_row_of_a_table_is_not_split(monkeypatch):
+    Path("rows.jsonl").write_text(json.dumps({"payload": "".join(grants(2))}))
+    with pytest.warns(UserWarning, match="dead letter.*several documents"):
+        assert not read_tables("rows.jsonl", NUMBER)["documents"]
+    monkeypatch.delattr("sardonyx.inputs.concatenated._ROOT_NAME")
+    Path("a.xml").write_text(grants(1)[0], "utf-8")
+    Path("b.xml.gz").write_bytes(gzip.compress(grants(1)[0].encode()))
+    assert len(read_tables(["a.xml", "b.xml.gz"], NUMBER)["documents"]) == 2
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "<a n='1'><b/></a><c n='2'/></a>",
+        "<a n='1'/>text",
+        "<a n='1'><a n='2'/><a n='3'/>",
+        "<a n='1'><?xml version='1.0'?><a n='2'/></a>",
+        "<a n='1'><?xml version='1.0'?><b n='2'/><a n='3'/>",
+        "<a n='1'><![CDATA[<?xml version='1.0'?><a n='2'/><a n='3'/>",
+    ],
+)
 def test_one_damaged_document_is_not_split(text):
     Path("a.xml").write_text(text)
     tables = read_tables("a.xml", NUMBER)

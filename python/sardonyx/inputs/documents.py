@@ -96,6 +96,8 @@ class FileReader:
     """Whether a file that has content but no `record` is a dead letter, and not only a warning. Conversions set it.
 
     Then a file that would be read whole is split if it holds several documents."""
+    splits_late: bool = False
+    """Whether the caller looks for several documents in a file after a failed parse, to save a scan of each file."""
     needs_all_values: bool = False
     """Whether values outside the records are a dead letter, if `record` selects all children of the root."""
     is_whole: Callable[[Stream], bool] | None = None
@@ -219,7 +221,8 @@ class FileReader:
         except DocumentError as error:
             yield Item(member.suffix, None, error.with_traceback(None))  # its frames hold what was read
             return
-        if self.needs_records and is_concatenated(start, self.limits):
+        is_checked = self.needs_records and (len(start) > limit or not self.splits_late)
+        if is_checked and is_concatenated(start, self.limits):
             content = Stream(chain(chunks(io.BytesIO(start).read), member.content.with_pauses()))
             yield from replace(self, record="*")._records(replace(member, content=content), "*", name, warn, run_bytes)
         elif len(start) > limit:

@@ -179,7 +179,8 @@ def read_runs(
 
     Once `stop` is set, reading ends soon, also where it finds no document.
     """
-    small_files = SmallFiles(stream, min(_SMALL_FILE_BYTES, reader.limits.document_bytes), splits=reader.needs_records)
+    most_bytes = min(_SMALL_FILE_BYTES, reader.limits.document_bytes)
+    small_files = SmallFiles(stream, most_bytes, splits=reader.needs_records and not reader.splits_late)
     are_unchanged, has_warned = reader.keeps_payloads, False
     columns = rows.DEFAULT_COLUMNS if reader.payload == "payload" else rows.DocumentColumns(reader.payload)
     for name in names:

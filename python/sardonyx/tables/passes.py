@@ -102,13 +102,18 @@ class Passes:
         """The results for the batches until the draft changes. If it does, the pass ends in `_DraftExtendedError`."""
         drafter, converter = self.drafter if self.may_extend else None, self._surveying()
         threads, documents, is_extended = self._settings.threads or processors(), 0, False
-        with closing(self.source.batches(converter.reader, threads, warns=warns)) as batches:
+        reader = replace(converter.reader, splits_late=self.source.can_split_late(converter.reader))
+        with closing(self.source.batches(reader, threads, warns=warns)) as batches:
             for batch in batches:
                 waiting = deque([batch])
                 while waiting:
                     part, *rest = bounded_batches([waiting.popleft()], converter.fields)
                     waiting.extendleft(reversed(rest))
                     (converted,) = converter.convert([part], broker)
+                    failed_rows = converted.report.errors["document"].to_pylist() if reader.splits_late else ()
+                    if split := self.source.split_late(part, failed_rows, converter.reader, warns=warns):
+                        waiting.extendleft(reversed(split))
+                        continue
                     if drafter is not None and drafter.learn(part, converted.features):
                         self.converter = drafter.converter(converter.arrival, names_flags=converter.names_flags)
                         converter, is_extended = self._surveying(), True

@@ -6,17 +6,18 @@ import io
 import sys
 import threading
 from collections import deque
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from typing import IO, Any, cast
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.concatenated import is_concatenated
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.file_batches import Batch, batches, read_ahead
 from sardonyx.inputs.files import Paths, Run, Warn, find_files, has_pipes, path_list, read_runs, without_repeats
 from sardonyx.inputs.rows import holds_many
 from sardonyx.inputs.streams import Stream, chunks
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Document
 
 __all__ = ["GivenSource", "Paths", "Source", "path_list"]
 
@@ -70,6 +71,27 @@ class Source:
     def has_own_ids(self, reader: FileReader) -> bool:
         """Whether the input states the ids of its documents, which may then repeat."""
         return any(holds_many(name, reader) for name in self.names if isinstance(name, str))
+
+    def can_split_late(self, reader: FileReader) -> bool:
+        """Whether a pass may set `splits_late`: the documents are files as they were stored, and no rows of tables.
+
+        Not with repairs, which a second parse of a batch would count again.
+        """
+        has_files = bool(self.names) or self._content is not None
+        return has_files and reader.keeps_payloads and not (reader.limits.repair or self.has_own_ids(reader))
+
+    def split_late(self, batch: Batch, failed_rows: Iterable[int], reader: FileReader, *, warns: bool) -> list[Batch]:
+        """The batch again, with the failed files split if they hold several documents. Empty if no file does."""
+        split: dict[int, Iterable[Run]] = {}
+        warn = self.warn if warns else lambda _message: None
+        for row in failed_rows:
+            file = batch[row]
+            content = file.payload if isinstance(file, Document) else None
+            if isinstance(content, bytes) and is_concatenated(content, reader.limits):
+                split[row] = reader.document_runs(content, file.document_id or "", None, warn)
+        if not split:
+            return []
+        return list(batches(run for row in range(len(batch)) for run in split.get(row) or [batch[row]]))
 
     def heads(self) -> list[str] | list[bytes]:
         """The argument for `find_dump`."""
