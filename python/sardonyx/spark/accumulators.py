@@ -152,7 +152,8 @@ def report_rescued(tally: FieldTally) -> bool:
 
     if (task := TaskContext.get()) is None or task.getLocalProperty("sql.streaming.queryId") is not None:
         return False
-    log.rescues.append(TaskRescues(task.stageId(), task.partitionId(), tally if tally.rescued_values else None))
+    rescued = tally if tally.rescued_values else None
+    log.rescues.append(TaskRescues(task.stageId(), task.partitionId(), task.taskAttemptId(), rescued))
     return True
 
 

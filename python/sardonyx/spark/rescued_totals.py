@@ -30,6 +30,8 @@ class TaskRescues(NamedTuple):
 
     stage: int
     partition: int
+    attempt: int
+    """Spark's id of the attempt. Speculation and the loss of an executor can make several attempts succeed."""
     tally: FieldTally | None
     """None if the task has rescued no value."""
 
@@ -37,7 +39,8 @@ class TaskRescues(NamedTuple):
 @dataclass
 class _Stage:
     tally: FieldTally | None = None
-    partitions: set[int] = field(default_factory=set)
+    attempts: dict[int, int] = field(default_factory=dict)
+    """For each partition, the attempt that counts."""
     tasks: int | None = None
     logged_values: int = 0
     is_watched: bool = False
@@ -64,7 +67,8 @@ class RescuedTotals:
             self._stages.move_to_end((scope, task.stage))
             if len(self._stages) > _REMEMBERED_STAGES:
                 self._stages.popitem(last=False)
-            stage.partitions.add(task.partition)
+            if stage.attempts.setdefault(task.partition, task.attempt) != task.attempt:
+                return
             if stage.tally is None:
                 stage.tally = task.tally
             elif task.tally is not None:
@@ -72,7 +76,7 @@ class RescuedTotals:
             if stage.tally is None or stage.tally.rescued_values == stage.logged_values:
                 return
             stage.tasks = stage.tasks or self._task_count(task.stage)
-            if len(stage.partitions) == stage.tasks and not stage.logged_values:
+            if len(stage.attempts) == stage.tasks and not stage.logged_values:
                 self._log(scope, stage)
             elif not stage.is_watched:
                 stage.is_watched = True
