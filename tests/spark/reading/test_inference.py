@@ -1,6 +1,7 @@
 """`infer_fields`, and `read` without fields."""
 
 import gzip
+import pickle
 import re
 from collections import Counter
 from datetime import date
@@ -18,6 +19,7 @@ from pyspark.sql import functions as sf
 from sardonyx import Fields, read_tables
 from sardonyx.errors import SettingsError
 from sardonyx.spark import field_reader, infer_fields, read
+from sardonyx.spark.sources.frames import map_in_workers
 from tests.spark.spark_support import configured, wait_until
 from tests.support.business_tables import FORMATS
 from tests.support.storage import mount
@@ -118,6 +120,25 @@ def test_read_gives_the_table_of_read_tables(spark, tmp_path, monkeypatch, caplo
     expected = [row | {"error": None} for row in read_tables(folder)["documents"].to_pylist()]
     assert {row["document_id"]: row for row in found} == {row["document_id"]: row for row in expected}
     assert (len(found), caplog.messages) == (330, [])
+
+
+def test_a_scan_for_the_hashes_gives_the_same_sample_and_tasks_send_no_other_document(spark, tmp_path, monkeypatch):
+    (dump := tmp_path / "dump.xml").write_text(
+        f"<all>{''.join(f'<a><only{n}>x</only{n}></a>' for n in range(900))}</all>"
+    )
+    on_driver = read(dump, record="a", samples=10).columns
+    monkeypatch.setattr("sardonyx.spark.drafts.files._DRIVER_BYTES", 0)
+    monkeypatch.setattr("sardonyx.spark.drafts.files._ONE_SCAN_BYTES", 0)
+    sent = []
+
+    def merge(of_tasks, *arguments):
+        sent.extend(len(list(pickle.loads(row[0]).documents())) for row in of_tasks.collect())
+        return map_in_workers(of_tasks, *arguments)
+
+    monkeypatch.setattr("sardonyx.spark.drafts.files.map_in_workers", merge)
+    with configured(spark, {"spark.sql.files.maxPartitionBytes": "9k"}):
+        assert read(dump, record="a", samples=10).columns == on_driver
+    assert (len(on_driver), sum(sent), len(sent) > 1) == (13, 10, True)
 
 
 def test_read_takes_the_options_of_a_draft_for_tables_and_concatenated_files(spark, tmp_path):

@@ -90,10 +90,9 @@ def _sampled_contents(column: DataFrame, size: SampleSize, limits: Limits) -> li
     rows = column.selectExpr("CAST(payload AS binary) AS content")
     rows = rows.select("content", sf.xxhash64("content").alias("hash"), sf.length("content").alias("size"))
     rows = rows.where(sf.col("size").between(1, limits.document_bytes))
-    smallest = rows.select("hash", "size").distinct().orderBy("hash", "size").limit(size.documents).toArrow()
-    if not (count := size.count(smallest["size"].to_pylist())):
+    if (last_hash := size.last_hash(rows)) is None:
         return []
-    chosen = rows.where(sf.col("hash") <= smallest["hash"][count - 1].as_py()).select("content").distinct()
+    chosen = rows.where(sf.col("hash") <= last_hash).select("content").distinct()
     contents: list[bytes] = chosen.toArrow()["content"].to_pylist()
     return contents
 

@@ -33,11 +33,14 @@ _LEAST_FILES = 64
 """A sample comes from at least so many files, however large these are."""
 _DRIVER_BYTES = 64 * 1024 * 1024
 """The driver reads so much of local files in less time than a job would take."""
+_ONE_SCAN_BYTES = 1024 * 1024 * 1024
+"""Larger input is first scanned for the hashes alone. Otherwise each task would send a full sample to one task."""
 _HEAD_BYTES = 5 * 1024 * 1024
 _HEADS = 16
 """Of remote files, the heads of the largest so many decide whether the files are dumps."""
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 _PICKLED = StructType().add("sample", "binary")
+_HASHES = StructType().add("hash", "long").add("size", "long")
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -82,18 +85,29 @@ def _heads(files: ListedFiles, splits: Sequence[Split]) -> list[str] | list[byte
 
 def _sample(files: ListedFiles, size: SampleSize) -> Sample:
     files = replace(files, source=replace(files.source, has_paths=False, growth=1))
+    splits = files.splits()
+    file_bytes = sum(split.size for split in splits)
     with _without_warnings():
-        if files.are_local and sum(split.size for split in files.splits()) <= _DRIVER_BYTES:
-            return Sample(size).add(files.source.reader.runs(files.splits()))
-        of_tasks = files.map(partial(_sample_task, size), _PICKLED)
+        if files.are_local and file_bytes <= _DRIVER_BYTES:
+            return Sample(size).add(files.source.reader.runs(splits))
+        last_hash = None
+        if file_bytes > _ONE_SCAN_BYTES:
+            last_hash = size.last_hash(files.map(partial(_hashes_task, size), _HASHES))
+        of_tasks = files.map(partial(_sample_task, size, last_hash), _PICKLED)
     # One task merges the samples, so that the driver gets a bounded result from any number of tasks.
     merged = map_in_workers(of_tasks.repartition(1), partial(_merge_task, size), _PICKLED)
     return _merged(size, merged.toArrow().to_batches())
 
 
-def _sample_task(size: SampleSize, documents: TaskInput) -> Iterator[pa.RecordBatch]:
+def _hashes_task(size: SampleSize, documents: TaskInput) -> Iterator[pa.RecordBatch]:
     with _without_warnings():
         sample = Sample(size).add(documents.runs)
+    yield pa.record_batch(sample.hashes_and_sizes(), pa.schema(dict.fromkeys(_HASHES.names, pa.int64())))
+
+
+def _sample_task(size: SampleSize, last_hash: int | None, documents: TaskInput) -> Iterator[pa.RecordBatch]:
+    with _without_warnings():
+        sample = Sample(size, last_hash).add(documents.runs)
     yield _pickled(sample)
 
 

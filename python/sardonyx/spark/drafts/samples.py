@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Self
+from typing import TYPE_CHECKING, Self
 from zlib import crc32
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.file_batches import batches
 from sardonyx.inputs.files import Run
 from sardonyx.model import DeadLetter, Document
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
 
 __all__ = ["SAMPLES", "Sample", "SampleSize"]
 
@@ -55,15 +58,21 @@ class SampleSize:
             total += size
         return count
 
+    def last_hash(self, documents: DataFrame) -> int | None:
+        """The largest hash in the sample, from the columns `hash` and `size`. It runs a job. None without rows."""
+        smallest = documents.select("hash", "size").distinct().orderBy("hash", "size").limit(self.documents).toArrow()
+        hashes: list[int] = smallest["hash"].to_pylist()
+        return hashes[self.count(smallest["size"].to_pylist()) - 1] if hashes else None
+
 
 class Sample:
     """Collects a sample, in which equal documents count once. It can be pickled. Not thread-safe."""
 
-    def __init__(self, size: SampleSize) -> None:
+    def __init__(self, size: SampleSize, largest_hash: int | None = None) -> None:
         self._size = size
         self._ids: dict[_Key, str] = {}
         self._bytes = 0
-        self._largest_hash = 1 << 32
+        self._largest_hash = 1 << 32 if largest_hash is None else largest_hash
         """A document with a larger hash cannot belong to the sample."""
         self._letter: DeadLetter | None = None
 
@@ -90,6 +99,10 @@ class Sample:
         if other._letter is not None:
             self._add_letter(other._letter)
         self._trim()
+
+    def hashes_and_sizes(self) -> dict[str, list[int]]:
+        """The columns for `SampleSize.last_hash`."""
+        return {"hash": [key[0] for key in self._ids], "size": [len(key[1]) for key in self._ids]}
 
     def documents(self) -> Iterator[Document | DeadLetter]:
         """The documents in the order of their hashes, and then the first input that could not be read."""
