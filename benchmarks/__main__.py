@@ -90,6 +90,7 @@ BENCHMARKS = {
     "spark_fields": "ten filters and two typed fields on Spark, beside match_batch, from_xml and xpath_boolean",
     "spark_lines": "tables of invoices and their lines on Spark, beside from_xml",
     "spark_read": "Parquet, small files and a dump that Spark's workers read, beside match_batch and Spark's XML",
+    "spark_inference": "inferring and reading all columns of invoices on Spark, beside Spark's XML reader",
     "spark_dump": "elapsed time and memory of one dump of 1 GB on Spark, on one core and on two",
     "spark_batches": "CPU time of a micro-batch from Kafka with and without a join, beside a bare stream",
     "spark_edits": "CPU time of a micro-batch after edits of a million filters, and after a restart",
