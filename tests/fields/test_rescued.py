@@ -334,6 +334,55 @@ def test_without_the_column_a_value_of_another_element_is_refused(fields, values
     assert all('"1" is in another <tx>' in letter.message for letter in report.dead_letters())
 
 
+@pytest.mark.parametrize("language", ["xpath", "xpath3"])
+@pytest.mark.parametrize(
+    ("amount", "fee", "is_refused"),
+    [
+        ("//tx/amount", "//tx/fee", True),
+        ("//tx//amount", "//tx//fee", True),
+        ("/r//tx/amount/text()", "/r//tx/fee", True),
+        ("/r/tx/amount", "//tx/fee", True),
+        ("/r/*/amount", "/r/*/fee[. > 0]", True),
+        ("/r/tx/amount[. > 0]", "/r/tx/fee[. < 9]", True),
+        ("/r/tx[* != 'x']/amount", '/r/tx[*!="x"]/fee', True),
+        ("(/r)[1]/tx/amount", "(/r)[1]/tx/fee", True),
+        ("//tx[2]/amount", "//tx[3]/fee", False),
+        ("//tx[* = 5]/amount", "//tx[* = 1]/fee", False),
+        ("//tx[amount]/amount", "//tx/fee", False),
+        ("//amount", "//fee", False),
+        ("//tx/amount", "//tx/amount/../following-sibling::*/fee", False),
+    ],
+)
+def test_any_paths_with_a_shared_step_read_from_one_element(amount, fee, is_refused, language) -> None:
+    fields = {"amount": amount, "fee": fee}
+    documents = [TWO_GROUPS, "<r><tx/><tx><amount>5</amount><fee>1</fee></tx></r>"]
+    report = Broker().match_batch(documents, fields=Fields(fields, language=language))
+    assert report.fields.to_pylist()[0] == {"amount": "5", "fee": None if is_refused else "1"}
+    assert ['"1" is in another <tx>' in letter.message for letter in report.dead_letters()] == [True] * is_refused
+    if is_refused:
+        assert report.fields.to_pylist()[1] == {"amount": "5", "fee": "1"}
+        assert read(TWO_GROUPS, fields, language=language) == (["5", None], {"/r/tx[1]": "", "/r/tx[3]/fee": "1"})
+
+
+@pytest.mark.parametrize(
+    ("document", "fields", "row"),
+    [
+        ("<r><a><p><x>1</x></p></a><b><p><y>2</y></p></b></r>", {"x": "//a/p/x", "y": "//b/p/y"}, ["1", "2"]),
+        ("<r><a><p><x>1</x></p></a><b><p><y>2</y></p></b></r>", {"x": "//p/x", "y": "//p/y"}, ["1", None]),
+        ("<p><x>1</x><p><y>2</y></p></p>", {"x": "//p//x", "y": "//p//y"}, ["1", "2"]),
+        ("<p><x>1</x><p><y>2</y></p></p>", {"x": "//p/x", "y": "//p/y"}, ["1", None]),
+        ("<r><p x='1'/><p y='2'/></r>", {"x": "//p/@x", "y": ("//p/@y", "array<int>")}, ["1", [2]]),
+        (
+            "<r><g><p x='1'/><p y='2'/></g><g><p x='3' y='4'/></g></r>",
+            {"g": {"each": "/r/g", "fields": {"x": ".//p/@x", "y": ".//p/@y"}}},
+            [[{"x": "1", "y": None}, {"x": "3", "y": "4"}]],
+        ),
+    ],
+)
+def test_shared_steps_at_other_places(document, fields, row) -> None:
+    assert list(Broker().match_batch([document], fields=fields).fields.to_pylist()[0].values()) == row
+
+
 def test_tallies_count_paths_without_positions() -> None:
     fields = Fields(RESCUED)
     report = Broker().match_batch(["<r k='1'><a>1</a><a>2</a></r>", "<r><a>3</a></r>", "<broken"], fields=fields)

@@ -19,6 +19,7 @@ mod path_tree;
 mod paths;
 mod reading;
 mod rescue;
+mod shared_steps;
 mod siblings;
 mod spelling;
 mod survey;
@@ -37,6 +38,7 @@ use expressions::Workers;
 use path_tree::PathTree;
 use paths::{Anchor, Path};
 use sardonyx_index::Snapshot;
+use shared_steps::SharedStep;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -107,6 +109,8 @@ struct Plan {
     tree: usize,
     /// The branch where the path ends, if it is in that tree.
     branch: Option<usize>,
+    /// The steps of its path that must lead to the same elements as those of other fields. An array has none.
+    shared_steps: Vec<SharedStep>,
     /// The type, if the shortcuts for usual values apply to the items.
     usual_item: Option<Scalar>,
     /// The same, if the field is a single value.
@@ -137,7 +141,17 @@ impl Plan {
             _ => (None, false),
         };
         let usual = usual_item.filter(|_| !field.is_array);
-        Some(Plan { place, path, shared_by, tree: 0, branch: None, usual_item, usual, is_zero_if_absent })
+        Some(Plan {
+            place,
+            path,
+            shared_by,
+            tree: 0,
+            branch: None,
+            shared_steps: Vec::new(),
+            usual_item,
+            usual,
+            is_zero_if_absent,
+        })
     }
 }
 
@@ -151,6 +165,8 @@ pub struct Fields {
     plans: Vec<Plan>,
     /// The tree of the columns, and then one for each struct.
     trees: Vec<PathTree>,
+    /// By tree: its fields that have shared steps.
+    sharing_fields: Vec<Vec<usize>>,
     /// The number of the rescued column.
     rescued: Option<usize>,
     /// Which documents are searched for features, if any.
@@ -171,6 +187,7 @@ impl Fields {
             columns,
             plans,
             trees: Vec::new(),
+            sharing_fields: Vec::new(),
             rescued,
             survey,
             workers: Workers::default(),
@@ -190,11 +207,24 @@ impl Fields {
             plan.tree = self.trees.len();
         }
         self.trees.push(tree);
+        self.add_shared_steps(members.clone());
         for number in members {
             if let Kind::Struct(inner) = &self.fields[number].kind {
                 self.add_trees(inner.clone());
             }
         }
+    }
+
+    fn add_shared_steps(&mut self, members: Range<usize>) {
+        let is_single = |number: &usize| !self.fields[*number].is_array && self.plans[*number].place.0 == 0;
+        let mut singles: Vec<_> = members.filter(is_single).collect();
+        let plans = singles.iter().map(|number| &self.plans[*number]);
+        let places: Vec<_> = plans.map(|plan| (plan.place, plan.branch.is_some())).collect();
+        for (number, steps) in singles.iter().zip(shared_steps::find(&self.snapshot, &places)) {
+            self.plans[*number].shared_steps = steps;
+        }
+        singles.retain(|number| self.plans[*number].branch.is_some() && !self.plans[*number].shared_steps.is_empty());
+        self.sharing_fields.push(singles);
     }
 
     /// All fields, by their numbers.

@@ -1,5 +1,6 @@
 //! Reading the fields of one document into a row of a table.
 
+mod groups;
 mod scalars;
 
 use super::columns::Column;
@@ -7,6 +8,7 @@ use super::expressions::{Context, Evaluation, Selected, Worker, within_budget};
 use super::omissions::{self, Omission, Omissions};
 use super::path_tree::Selections;
 use super::rescue::{PathWriter, ReadNodes};
+use super::shared_steps::Source;
 use super::siblings::Siblings;
 use super::survey::{self, Feature, Survey};
 use super::{Content, FieldError, Fields, Kind, Misreading, Prefixes, Table, nodes, spelling};
@@ -46,6 +48,8 @@ struct Kept<'d> {
 pub(super) struct Scratch {
     /// By path tree.
     selections: Vec<Selections>,
+    /// By path tree: the elements that the fields of the current struct have read through their shared steps.
+    sources: Vec<Vec<Source>>,
     /// The items of the fields that are being read, the innermost last.
     items: Vec<Selected>,
     /// The position of the current element in each array of structs around it.
@@ -67,6 +71,7 @@ impl Scratch {
         let wanted = fields.fields.iter().map(|field| fields.rescued.map_or(0, |_| spelling::wanted(&field.kind)));
         Scratch {
             selections,
+            sources: vec![Vec::new(); fields.trees.len()],
             items: Vec::new(),
             positions: Vec::new(),
             read: ReadNodes::default(),
@@ -294,23 +299,12 @@ impl<'d> Reading<'d> {
         } else if pass.has_repeated_group {
             self.refuse_merged(&tree.merged_fields(self.document, &selections), &mut selections);
         }
-        (selections, pass.visits)
-    }
-
-    /// Reports the fields whose values are in another element than the rest of their row, and leaves them no nodes.
-    #[cold]
-    fn refuse_merged(&mut self, merged: &[(usize, usize, NodeId)], selections: &mut Selections) {
-        for (field, branch, element) in merged {
-            let value = start_of(self.document.string_value(selections[*branch][selections[*branch].len() - 1]));
-            let name = start_of(&self.document.name(*element).local);
-            let reason = format!(
-                "{value:?} is in another <{name}> than the other values of its row; read the elements with each, or \
-                 select one, as in {name}[1]"
-            );
-            self.bytes_left = self.bytes_left.saturating_sub(reason.len() as u64);
-            self.report(*field, Some(value), "cast", &reason);
+        self.scratch.sources[number].clear();
+        let mut visits = pass.visits;
+        for field in &self.fields.sharing_fields[number] {
+            visits += self.add_sources_in_tree(*field, &selections);
         }
-        merged.iter().for_each(|(_, branch, _)| selections[*branch].clear());
+        (selections, visits)
     }
 
     /// Stores a struct with these members.
@@ -363,7 +357,10 @@ impl<'d> Reading<'d> {
         let first = self.scratch.items.len();
         let outcome = match self.select(number, context, selections)? {
             Some(error) => self.refuse(number, None, "dynamic_error", &format!("{}: {}", error.code, error.message)),
-            None => self.store(number, first..self.scratch.items.len(), column, row),
+            None => {
+                self.check_sources(number, first)?;
+                self.store(number, first..self.scratch.items.len(), column, row)
+            }
         };
         self.scratch.items.truncate(first);
         outcome
