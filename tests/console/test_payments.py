@@ -166,9 +166,9 @@ def test_the_spellings_in_the_guide_count_as_it_says(settler):
 
 @needs_data
 def test_real_amounts_of_parts(settler):
-    """The first two were paid in full, in transfers that set off credit notes."""
+    """The first two were paid in full, in transfers that set off credit notes. The third got 100 EUR twice."""
     bank = ("camt", (DATA / "docs" / "iso20022" / "FI_camt_054_sample.xml.xml").read_bytes())
-    asked = {"3900": "2500", "RF78 1234 5": "3500", "43216": "100.01", "12344": "600"}
+    asked = {"3900": "2500", "RF78 1234 5": "3500", "43216": "200.01", "12344": "600"}
     bills = [("ubl", invoice(f"for {text}", amount, reference=text)) for text, amount in asked.items()]
     assert settler.unpaid(replace(UNPAID, direction="incoming"), *bills, bank) == ["for 12344", "for 43216"]
 
@@ -211,12 +211,13 @@ def test_returns_are_found_in_the_opposite_direction():
 
 @needs_data
 def test_real_remittance_texts_and_returns(settler):
+    """One transfer names 123 and 321, and covers only one of them."""
     files = sorted((DATA / "docs" / "iso20022").glob("*camt*.xml"))
     bank = [("camt", file.read_bytes()) for file in files]
     numbers = {"123": "1000.01", "321": "10", "3900": "2000.02", "12": "1", "2009": "1", "32": "1"}
     bills = [("ubl", invoice(number, amount)) for number, amount in numbers.items()]
     bills += [("ubl", invoice("Q-1", "200", "CHF", reference="12 00000 00000 23447 89432 16899"))]
-    assert settler.unpaid(UNPAID, *bills, *bank) == ["12", "2009", "32"]
+    assert settler.unpaid(UNPAID, *bills, *bank) == ["12", "123", "2009", "32", "321"]
     returns = answers(Rule("filter", BANK, direction="outgoing"), *bank)
     with_returns = [str(at) for at, file in enumerate(files) if "returns" in file.name]
     assert [match.document_id for match in returns] == with_returns
