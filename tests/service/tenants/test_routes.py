@@ -1,5 +1,6 @@
 """Every route and page, tried with every kind of key."""
 
+import itertools
 import json
 import logging
 import re
@@ -95,6 +96,7 @@ class Tour:
         self._requests = Requests(site.operator, web)
         self._is_exhaustive = is_exhaustive
         self._keys = {}
+        self._renamings = itertools.count()
         self.seen = set()
         """The marks in all responses."""
 
@@ -122,6 +124,10 @@ class Tour:
             assert not (leaked := marks_in(text) - caller.sees - exported), (caller, request, around(leaked, text))
             self.seen |= marks_in(text)
             statuses.add(status)
+            if status == 303 and route.path.startswith("/rename-subscription/") and marks_in(unquote(request[-1])):
+                # The caller has typed a mark as a name, which later pages would rightly show.
+                renamed = (*request[:-1], f"name=other-{next(self._renamings)}")
+                assert client.portal.call(response_to, client.app, own_key, *renamed)[0] == 303
             if status in (401, 403) and re.search("send a valid API key|API key (allows|reads|cannot)", text):
                 break  # the gate refuses the route, whatever the request names
         return statuses
