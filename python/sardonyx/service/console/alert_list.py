@@ -22,6 +22,7 @@ from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.console.charts import RangeName, TimeAxis, axis_of
 from sardonyx.service.console.faults import RECENT, faults_of
 from sardonyx.service.console.rendering import Pages, route_class
+from sardonyx.service.console.source_states import SourceStates
 from sardonyx.service.console.states import State, alert_state, delivery_state, endpoints_named
 from sardonyx.service.console.summary import streams
 from sardonyx.service.rules import (
@@ -29,8 +30,9 @@ from sardonyx.service.rules import (
     first_alert_of,
     second_alert_mismatch,
     second_alerts_of,
+    shown_alert,
+    shown_rule,
 )
-from sardonyx.service.rules.made import shown_alert, shown_rule
 from sardonyx.service.service import Service
 from sardonyx.store.interests import PAYMENT_RULE_QUERY
 from sardonyx.store.records import EndpointState, StoredSubscription
@@ -67,6 +69,7 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis) -
     failures, since, rows = last_failures(account, names), account.clock.now() - RECENT, []
     has_joins = any(known.subscription.language == "xscl" for known in found)
     has_outage = has_joins and bool(account.stages.joins.status.holding_outages(account.scope))
+    source_states = SourceStates(account)
     for known in found:
         name, endpoint = known.subscription.subscription_id, endpoints.get(known.endpoint or "")
         last_matched_at = last_times.get(known.number, known.last_matched_at)
@@ -86,6 +89,8 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis) -
             state = State("warn", "differs from its first alert", difference)
         elif state.tone == "good" and _has_skipped(account, name, max(since, known.changed_at)):
             state = State("warn", "documents left out", "It could not read some documents. Health names them.")
+        if state.tone == "good":
+            state = source_states.of(known) or state
         rows.append(Row(known, state, last_matched_at, histories[name], endpoint))
     return rows
 

@@ -42,6 +42,7 @@ from sardonyx.service.rules import (
     RuleForm,
     Target,
     alert_of,
+    case_hints,
     finished_rules,
     gaps_of,
     has_articles,
@@ -56,7 +57,6 @@ from sardonyx.service.rules import (
     surprises,
     update_second_alerts,
 )
-from sardonyx.service.rules.conditions import case_hints
 from sardonyx.service.schedules import Schedule, full_hours, is_hourly, time_zones
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Backtest, EndpointState, StoredSubscription

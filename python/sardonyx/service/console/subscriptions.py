@@ -32,9 +32,10 @@ from sardonyx.service.rules import (
     opposite_rule,
     remove_alert,
     second_alerts_of,
+    shown_alert,
+    shown_rule,
     unanswered_of,
 )
-from sardonyx.service.rules.made import shown_alert, shown_rule
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.once import DEFAULT_SECONDS

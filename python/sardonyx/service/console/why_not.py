@@ -12,9 +12,7 @@ from sardonyx.model import Document
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.ownership import with_owner
 from sardonyx.service.console.clauses import essential
-from sardonyx.service.rules import Alert, Rule, states_of
-from sardonyx.service.rules.conditions import unmet_condition
-from sardonyx.service.rules.made import made_in_form
+from sardonyx.service.rules import Alert, Rule, made_in_form, states_of, unmet_condition
 from sardonyx.store.records import StoredDocument, StoredSubscription
 from sardonyx.store.status import pauses_of
 from sardonyx.wording import cut

@@ -19,6 +19,7 @@ modules are private, which `make lint` checks.
 """
 
 from sardonyx.service.rules.alerts import Alert, Target, alert_of, has_articles, remove_alert, save_alert
+from sardonyx.service.rules.conditions import case_hints, unmet_condition
 from sardonyx.service.rules.coverage import Gap, coverage_of, gaps_of
 from sardonyx.service.rules.directions import (
     make_separate_stream,
@@ -30,8 +31,10 @@ from sardonyx.service.rules.excerpts import excerpt_of
 from sardonyx.service.rules.finished import finished_rules, is_finished_filter
 from sardonyx.service.rules.form.form import CHOICES, IncompleteError, RuleForm
 from sardonyx.service.rules.form.inputs import KINDS, RuleFields
+from sardonyx.service.rules.form.values import readings_of
 from sardonyx.service.rules.invoices.keeper import LedgerKeeper
 from sardonyx.service.rules.invoices.views import invoices_paid_by
+from sardonyx.service.rules.made import made_in_form, shown_alert, shown_rule
 from sardonyx.service.rules.prefixes import Prefixes
 from sardonyx.service.rules.queries import rule_of
 from sardonyx.service.rules.request_states import RequestState, RequestStates, states_of
@@ -64,6 +67,7 @@ __all__ = [
     "Target",
     "alert_of",
     "all_unanswered",
+    "case_hints",
     "coverage_of",
     "excerpt_of",
     "finished_rules",
@@ -73,9 +77,11 @@ __all__ = [
     "ids_with_second_alerts",
     "invoices_paid_by",
     "is_finished_filter",
+    "made_in_form",
     "make_separate_stream",
     "opposite_rule",
     "read_words",
+    "readings_of",
     "remove_alert",
     "require_one_direction",
     "rule_of",
@@ -83,8 +89,11 @@ __all__ = [
     "second_alert_mismatch",
     "second_alerts_of",
     "separate_stream",
+    "shown_alert",
+    "shown_rule",
     "states_of",
     "surprises",
     "unanswered_of",
+    "unmet_condition",
     "update_second_alerts",
 ]

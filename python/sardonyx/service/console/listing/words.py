@@ -9,7 +9,7 @@ import unicodedata
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_text
-from sardonyx.service.rules.form.values import readings_of
+from sardonyx.service.rules import readings_of
 
 __all__ = ["Words"]
 
