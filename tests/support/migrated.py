@@ -18,6 +18,12 @@ from sardonyx.store.db import schema
 migrate = schema._upgrade
 """The real migrations."""
 BACK_TO_0031 = (
+    "DROP TABLE sardonyx_invoice_balance",
+    "DROP TABLE sardonyx_ledger_key",
+    "DROP TABLE sardonyx_ledger_link",
+    "DROP TABLE sardonyx_ledger_entry",
+    "DROP TABLE sardonyx_ledger",
+    "ALTER TABLE subscription DROP COLUMN pauses",
     "DROP INDEX sardonyx_unregistered_id",
     "ALTER TABLE unregistered DROP COLUMN display_name",
     "ALTER TABLE notification DROP COLUMN issued_id",
