@@ -11,6 +11,7 @@ from sardonyx import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.schedules import full_hours
 from sardonyx.store import Delivery, tables
+from sardonyx.store.service.delivery.endpoints import named
 from sardonyx.store.status import set_links
 from tests.service.channels.alerts import alert, settings  # noqa: F401
 from tests.service.clock import SimulatedClock
@@ -84,7 +85,7 @@ def test_only_the_consoles_alerts_change_and_consent_is_kept(tmp_path, settings)
         service = make(tmp_path, **settings)
         await endpoints.put(service, "api", channel="mail", recipient="bo@example.org", quiet_hours="11:30-08:30")
         await endpoints.put(service, "daily", channel="mail", recipient="bo@example.org", digest_at=["08:00"])
-        await endpoints.put(service, "hook", "http://127.0.0.1:9/")
+        await endpoints.put(service, "hook", "http://127.0.0.1:9/", headers={"X-Team": "a"})
         of_console = {"quiet": "api", "daily": "daily", "feed": None, "shared hook": "hook"}
         for name, endpoint in {**of_console, "of api": "api", "of hook": "hook"}.items():
             subscribe(service, name, endpoint)
@@ -97,15 +98,24 @@ def test_only_the_consoles_alerts_change_and_consent_is_kept(tmp_path, settings)
         found = {known.shown_name: (known.endpoint, known.delay) for known in service.subscriptions()}
         schedules = {endpoint.endpoint_id: endpoint.digest_at for endpoint in service.endpoints()}
         assert service.endpoint("api-hourly").confirmation == "unsubscribed"
+        hook, copy = (named(service.store, [name])[0] for name in ("hook", "hook-hourly"))
+        assert (copy.url, copy.secret, copy.headers) == (hook.url, hook.secret, hook.headers)
+        assert "X-Team" in copy.headers
         await service.close()
         assert found == {
             "quiet": ("api-hourly", None),
             "daily": ("daily", None),
             "feed": (None, None),
-            "shared hook": ("hook", HOUR),
+            "shared hook": ("hook-hourly", None),
             "of api": ("api", HOUR),
             "of hook": ("hook", HOUR),
         }
-        assert schedules == {"api": (), "api-hourly": ("09:00", "10:00", "11:00"), "daily": ("08:00",), "hook": ()}
+        assert schedules == {
+            "api": (),
+            "api-hourly": ("09:00", "10:00", "11:00"),
+            "daily": ("08:00",),
+            "hook": (),
+            "hook-hourly": tuple(full_hours(None)),
+        }
 
     asyncio.run(run())

@@ -23,7 +23,8 @@ _USERS = sa.text("SELECT count(*) FROM subscription WHERE endpoint = :name")
 _SCHEDULE = sa.text("""
 UPDATE endpoint SET digest_at = :digest_at, time_zone = coalesce(time_zone, 'UTC') WHERE endpoint_id = :name
 """)
-_COPIED = "url, secret, owner, channel, recipient, paused_at, paused_reason, time_zone, quiet_hours, reader_links"
+_COPIED = """url, secret, former_secret, former_secret_expires_at, headers, with_document, owner, channel, recipient,
+    paused_at, paused_reason, time_zone, quiet_hours, reader_links"""
 _COPY = sa.text(f"""
 INSERT INTO endpoint (endpoint_id, cursor, link_secret, unsubscribe_token, confirmation, {_COPIED})
 SELECT :copy, (SELECT coalesce(max(number), 0) FROM notification), :link_secret,
@@ -64,8 +65,6 @@ def _convert(connection: sa.Connection, alerts: list[str], endpoint: Any) -> Non
     new = old
     if endpoint is not None and endpoint.digest_at is None:
         if connection.scalar(_USERS, {"name": old}) > len(alerts):
-            if endpoint.channel is None:
-                return  # a webhook has one schedule for all its subscriptions
             new = _copy(connection, endpoint.endpoint_id)
         connection.execute(_SCHEDULE, {"name": new, "digest_at": _full_hours(endpoint.quiet_hours)})
     rows = [{"name": name, "old": old, "new": new} for name in alerts]
@@ -75,7 +74,7 @@ def _convert(connection: sa.Connection, alerts: list[str], endpoint: Any) -> Non
 
 
 def _copy(connection: sa.Connection, endpoint_id: str) -> str:
-    """Make another endpoint for the same recipient, who need not confirm again; returns its id."""
+    """Make another endpoint for the same webhook or recipient, who need not confirm again; returns its id."""
     name = _TENANT.sub("", endpoint_id)
     candidates = numbered(f"{endpoint_id.removesuffix(name)}{name[:80]}-hourly", "-")
     copy = next(each for each in candidates if connection.execute(_ENDPOINT, {"name": each}).first() is None)
