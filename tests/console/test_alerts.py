@@ -344,7 +344,7 @@ def test_a_refusal_leaves_nothing_behind(site, operator, mailbox):  # noqa: F811
         ({**DAILY, "to": ""}, "somewhere to send"),
         ({"to": "endpoint:gone"}, "no endpoint"),
         ({"stream": "blogs"}, "you have no stream"),
-        ({"when": "hourly", "to": ""}, "somewhere to send"),
+        ({"when": "hourly", "to": "", "quiet_from": "22:00", "quiet_until": "07:00"}, "somewhere to send"),
     ]:
         assert reason in re.search("Not saved: .*", send(tenant, 422, **fields | wrong))[0]
     assert (tenant.get("/v1/subscriptions"), tenant.get("/v1/endpoints"), mailbox.mails) == ([], [], [])

@@ -5,6 +5,7 @@ from datetime import timedelta
 import pytest
 from lxml import html
 
+from sardonyx.service.schedules import full_hours
 from tests.console.forms import Form
 from tests.service.channels.alerts import until
 from tests.service.channels.conftest import mailbox  # noqa: F401
@@ -147,6 +148,22 @@ def test_a_daily_recipient_is_not_saved_as_at_once(operator):
     assert form.send(**ANA, when="recipient", do="save").status == 422
     form.save(**daily, when="recipient")
     assert operator.get("/v1/subscriptions/rust")["endpoint"] == "ana-example.org-daily"
+
+
+def test_hourly_alerts_share_a_recipient_whatever_the_browsers_time_zone(operator):
+    operator.ok("PUT", "/v1/endpoints/hook", {"url": "http://127.0.0.1:9/", "digest_at": full_hours(None)})
+    create(operator, "python", when="hourly")
+    create(operator, "rust", when="hourly", time_zone="Europe/Berlin")
+    create(operator, "zig", when="hourly", time_zone="Europe/Berlin", to="endpoint:hook")
+    assert [each["endpoint"] for each in operator.get("/v1/subscriptions")] == [*["ana-example.org-hourly"] * 2, "hook"]
+
+
+def test_an_hourly_alert_can_give_up_its_recipient(operator):
+    create(operator, "python", when="hourly")
+    Form(operator, "/alerts/new?alert=python").save(to="")
+    publish(operator, "Python 1")
+    assert operator.get("/v1/subscriptions/python")["endpoint"] is None
+    assert operator.told("python") == ["Python 1"]
 
 
 def test_an_hourly_alert_has_quiet_hours(operator):

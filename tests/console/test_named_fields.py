@@ -137,7 +137,7 @@ def test_the_form_says_what_counts_and_what_is_left_out(site):
     user = site.tenant("acme", ["in"])
     total = {"summand": "$Amount", "key": "$Supplier", "threshold": "5000"}
     assert "Type the currency" in Form(user, "/alerts/new?kind=total&stream=in").send(**total).text()
-    Form(user, "/alerts/new?kind=filter&stream=in").save(("$Amount", "above", "1000"), name="large")
+    Form(user, "/alerts/new?kind=filter&stream=in").save(("$Amount", "above", "1000"), name="large", when="hourly")
     header = "StandardBusinessDocument xmlns='http://www.unece.org/cefact/namespaces/StandardBusinessDocumentHeader'"
     documents = {
         "wrapped": f"<{header}>{invoice('ubl', '0', 'A', '1').partition('?>')[2]}</StandardBusinessDocument>",

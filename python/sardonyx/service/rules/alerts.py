@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -224,7 +225,7 @@ def _endpoint_for(
         chosen = account.endpoint(target.endpoint)
         if chosen is None:
             raise InvalidFieldError(f"there is no endpoint {target.endpoint!r}")
-        if not is_scheduled or _schedule_of(chosen) == schedule:
+        if not is_scheduled or _has_schedule(chosen, schedule):
             return chosen.endpoint_id, None
         if chosen.channel is None:
             raise InvalidFieldError(
@@ -234,8 +235,8 @@ def _endpoint_for(
         channel = chosen.channel
         recipient = chosen.recipient
     if channel is None:
-        if is_scheduled:
-            raise InvalidFieldError("hourly and daily messages and quiet hours need somewhere to send to")
+        if is_scheduled and not _is_every_hour(schedule):
+            raise InvalidFieldError("a time of day and quiet hours need somewhere to send to")
         return None, None
 
     def fits(each: EndpointState) -> bool:
@@ -245,7 +246,7 @@ def _endpoint_for(
     current = None if known is None or known.endpoint is None else account.endpoint(known.endpoint)
     current = current if current is not None and fits(current) else None
     for each in filter(None, (current, *account.endpoints(recipient or channel, limit=_CANDIDATES))):
-        if fits(each) and _schedule_of(each) == schedule:
+        if fits(each) and _has_schedule(each, schedule):
             return each.endpoint_id, None
     digest_at = (schedule["digest_at"] or "").split()
     times = {**schedule, "digest_at": digest_at}
@@ -264,9 +265,15 @@ def _spelling(recipient: str | None) -> str | None:
     return recipient.lower() if recipient is not None and "@" in recipient[1:] else recipient
 
 
-def _schedule_of(endpoint: EndpointState) -> dict[str, str | None]:
-    digest_at = " ".join(endpoint.digest_at) or None
-    return {"time_zone": endpoint.time_zone, "digest_at": digest_at, "quiet_hours": endpoint.quiet_hours}
+def _is_every_hour(schedule: Mapping[str, str | None]) -> bool:
+    """Whether a schedule is hourly around the clock. The form then asks for neither a time nor a time zone."""
+    return schedule["quiet_hours"] is None and is_hourly((schedule["digest_at"] or "").split(), None)
+
+
+def _has_schedule(endpoint: EndpointState, schedule: Mapping[str, str | None]) -> bool:
+    times = (" ".join(endpoint.digest_at) or None, endpoint.quiet_hours)
+    is_zone_right = endpoint.time_zone == schedule["time_zone"] or _is_every_hour(schedule)
+    return is_zone_right and times == (schedule["digest_at"], schedule["quiet_hours"])
 
 
 def _settings_of(endpoint: EndpointState) -> dict[str, Any]:
