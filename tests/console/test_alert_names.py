@@ -80,6 +80,22 @@ def test_no_page_shows_the_id(operator, user):
     assert "rust" in page(user, "/documents/1").xpath("//td/a/text()")
 
 
+def test_no_problem_or_error_shows_the_id(site, operator):  # noqa: F811
+    user = site.tenant("acme", ["shop"], cost_limit=2000)
+    user.subscribe("cobol", "/a", display_name="Languages", once_per="count(//b[. = ../b])")
+    operator.publish("shop", "big", f"<a>{''.join(f'<b>{number}</b>' for number in range(400))}</a>")
+    for is_removed in (False, True):
+        text = visible_text(user, "/health")
+        assert "The alert “Languages” cannot recognise repeats" in text
+        assert "cobol" not in text
+        if not is_removed:
+            user.ok("POST", "/remove-subscription/cobol")
+    for action in ("feed-address", "pause-subscription", "rename-subscription", "remove-subscription"):
+        refusal = user.ask("POST", f"/{action}/cobol", data={"name": "Other"})
+        assert refusal.status_code in (404, 422)
+        assert "cobol" not in html.fromstring(refusal.text).xpath("string(//main)")
+
+
 @on_both
 def test_a_name_is_taken_only_while_an_alert_has_it(user):
     create(user, "python")

@@ -49,7 +49,7 @@ type Row = (
 """A notification to write, with the values of `COLUMNS`, and perhaps its `details`."""
 
 COLUMNS = ("document", "document_id", "subscription_id", "result", "notification_id")
-# `unregistered` has no index by id, so it is read only for an id that the store lacks, as one of a user's broker.
+# `unregistered` is read only for an id that the store lacks, as one of a user's broker.
 _IS_NOT_REMOVED = """CASE WHEN (SELECT 1 FROM subscription AS s WHERE s.subscription_id = {0}) IS NOT NULL THEN true
     ELSE {0} NOT IN (SELECT subscription_id FROM unregistered) END"""
 # All notifications of a transaction in one statement: after each one, other threads may take the interpreter.

@@ -332,7 +332,8 @@ def test_a_tenant_alone_is_told_of_its_once_per_and_its_conditions_go_with_it(ri
     reporter(rig, "@gone:feed").event("source-loss", "of a former tenant")
     (notice,) = rig.notices_after(minutes=1)
     assert (notice.get("kind"), notice.get("subscription")) == ("subscription-repeat", "s")
-    assert "once_per of 's' cannot be evaluated" in notice.text
+    assert notice.get("title") == "The alert “s” cannot recognise repeats"
+    assert "'big': once_per cannot be evaluated" in notice.text
     assert rig.service.documents(stream="notices") == []
     assert [key.subject for key in rig.service.stages.publishing.conditions.all()] == ["@acme:s"]
 

@@ -68,5 +68,5 @@ def ask(account: Account, subscription: Subscription, document_ids: Sequence[str
             with holding(account.stored_bytes([first, *others])):
                 question.explanation = account.explain(subscription.subscription_id, first, *others)
         except SardonyxError as error:
-            question.error = str(error)
+            question.error = error.message if error.subscription_id else str(error)
     return question

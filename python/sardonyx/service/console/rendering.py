@@ -297,7 +297,7 @@ def route_class(pages: Pages, *, is_public: bool = False) -> type[APIRoute]:
                 except (HTTPException, ThrottledError) as error:
                     problem = problem_of(error)
                 except SardonyxError as error:
-                    problem = Problem(422, error.kind, str(error))
+                    problem = Problem(422, error.kind, error.message if error.subscription_id else str(error))
                 except (*DATABASE_ERRORS, *VALUE_ERRORS) as error:
                     problem = problem_of(error)
                 return pages.public_problem(problem) if is_public else pages.problem(request, problem)

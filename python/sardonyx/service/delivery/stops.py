@@ -60,7 +60,7 @@ class Stops:
                 text = f"{stop.recipient} has stopped it with the link in a message"
                 self._conditions.about(subscription_id).begin(_KIND, text, since=stop.stopped_at)
             ended = {key.subject for key in self._conditions.all() if key.kind == _KIND} - stops.keys()
-            registered = await asyncio.to_thread(readers.display_names, self._store, ended) if ended else {}
+            registered = await asyncio.to_thread(readers.registered, self._store, ended) if ended else set()
             for subscription_id in ended:
                 remark = "" if subscription_id in registered else ALERT_GONE
                 self._conditions.about(subscription_id).end(_KIND, remark=remark)

@@ -12,9 +12,10 @@ from sardonyx.inputs.shown_urls import hide_url, shown_url
 from sardonyx.service.notices.conditions import KINDS, DueNotice
 from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
 from sardonyx.store import Store, feeds
+from sardonyx.store.reading.queries import Queries
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.conditions import Condition, Key
-from sardonyx.store.service.delivery import endpoints, readers
+from sardonyx.store.service.delivery import endpoints
 from sardonyx.wording import byte_size, cut
 
 __all__ = [
@@ -85,7 +86,7 @@ def subject_labels(store: Store, conditions: Mapping[Key, Condition]) -> dict[Ke
             labels[key] = found[1]
         elif key.subject in rows:
             labels[key] = endpoint_label(rows[key.subject])
-    names = readers.display_names(store, (key.subject for key in keys["subscription"]))
+    names = Queries(store).display_names([key.subject for key in keys["subscription"]])
     return labels | {key: f"The alert “{names.get(key.subject) or name_of(key)}”" for key in keys["subscription"]}
 
 

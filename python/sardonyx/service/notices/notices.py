@@ -38,7 +38,7 @@ from sardonyx.store.details import Outage
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import NOTICES, Scope, tenant_of
-from sardonyx.store.service.delivery import endpoints, readers
+from sardonyx.store.service.delivery import endpoints
 from sardonyx.store.service.maintenance.counting import Silence
 from sardonyx.store.suspension import Suspension
 
@@ -95,6 +95,7 @@ class Notices:
         """Record a warning from `Streams.warn` as a condition. Thread-safe."""
         text = f"{document.document_id[:200]!r}: {remark}" if document.document_id else remark
         if subscription_id is not None:
+            text = text.replace(f" of {subscription_id!r}", "")  # the condition's heading has the alert's name
             text = text.replace(subscription_id, self._tenants.owner_of(subscription_id).scope.shown(subscription_id))
             kind = "subscription-repeat" if topic == "once_per" else "subscription-warning"
             self.conditions.about(subscription_id).event(kind, text, cause=topic, logs=False)
@@ -147,9 +148,8 @@ class Notices:
         """Notify a subscription that no document has matched it for too long."""
         owner = self._tenants.owner_of(silence.subscription_id)
         name, since = owner.scope.shown(silence.subscription_id), silence.since
-        names = await asyncio.to_thread(readers.display_names, self._store, [silence.subscription_id])
         text = (
-            f"No document has matched the subscription “{names.get(silence.subscription_id) or name}” since "
+            f"No document has matched the subscription “{await self._shown_name(owner, name)}” since "
             f"{since:%Y-%m-%d %H:%M} UTC.\nIf you expected one, check that documents still arrive in the same format."
         )
         await self._publish_once(

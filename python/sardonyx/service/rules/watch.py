@@ -133,7 +133,7 @@ class RuleWatch:
                 else:
                     await asyncio.to_thread(self._register, rule)
             except (SubscriptionError, ValueError, ArithmeticError) as error:  # a rule's comment may be hand-made
-                self._report_unchecked(rule, str(error))
+                self._report_unchecked(rule, error.message if isinstance(error, SubscriptionError) else str(error))
         names = {rule.subscription_id for rule in rules}
         for key in self._publishing.conditions.all():
             if key.kind == "subscription-outdated" and key.subject not in names:

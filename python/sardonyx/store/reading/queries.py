@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store, samples, tables
+from sardonyx.store.contents import select_among
 from sardonyx.store.documents import LONGEST_MESSAGE
 from sardonyx.store.joins.included_samples import SAMPLE_ID
 from sardonyx.store.reading import history, search
@@ -247,12 +248,13 @@ class Queries:
 
     def display_names(self, subscription_ids: Sequence[str]) -> dict[str, str]:
         """By id, the display names of some subscriptions. A removed subscription has its last name."""
-        stored_ids = list(set(map(self.scope.stored, subscription_ids)))
+        stored_ids = set(map(self.scope.stored, subscription_ids))
         names: dict[str, str | None] = {}
         with self.store.reading() as connection:
             for table in (tables.unregistered, tables.subscription):
                 asked = sa.select(table.c.subscription_id, table.c.display_name).order_by(table.c.version)
-                rows = connection.execute(asked.where(table.c.subscription_id.in_(stored_ids)))
+                asked = asked.where(table.c.subscription_id.in_(sa.bindparam("keys", expanding=True)))
+                rows = select_among(connection, asked, stored_ids)
                 names |= {self.scope.shown(row.subscription_id): row.display_name for row in rows}
         return {subscription_id: name for subscription_id, name in names.items() if name is not None}
 

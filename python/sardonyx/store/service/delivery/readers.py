@@ -77,12 +77,12 @@ def link_status(store: Store, subscription_id: str) -> tuple[int | None, bool]:
     return (None, False) if row is None else (row[0], bool(row[1]))
 
 
-def display_names(store: Store, subscription_ids: Iterable[str]) -> dict[str, str | None]:
-    """By id, the display names of some subscriptions."""
+def registered(store: Store, subscription_ids: Iterable[str]) -> set[str]:
+    """Select the ids of the subscriptions that have not been removed."""
     is_wanted = _subscription.subscription_id.in_(sa.bindparam("keys", expanding=True))
-    asked = sa.select(_subscription.subscription_id, _subscription.display_name).where(is_wanted)
+    asked = sa.select(_subscription.subscription_id).where(is_wanted)
     with store.reading() as connection:
-        return {row[0]: row[1] for row in select_among(connection, asked, set(subscription_ids))}
+        return {row[0] for row in select_among(connection, asked, set(subscription_ids))}
 
 
 def stop_secret(store: Store) -> str:
