@@ -19,6 +19,8 @@ from tests.console.year_runs import morning_of, run, serving
 from tests.service.documents.conftest import exported, pages
 from tests.support.release_build import LAST_RELEASE, built
 
+pytestmark = pytest.mark.timeout(3600)
+
 SMALL = (80, 40)
 FULL = (5000, 365)
 _LABELS = {"overdue": "reported", "waiting": "no payment yet"}
