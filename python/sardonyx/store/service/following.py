@@ -41,7 +41,7 @@ class _QuietHorizon(Horizon):
 class SettledEnd:
     """The number up to which no row of a table can commit any more. For one thread at a time."""
 
-    def __init__(self, store: Store, table: sa.Table) -> None:
+    def __init__(self, store: Store, table: sa.Table = tables.document) -> None:
         self._store = store
         self._table = table
         self._horizon: Horizon | None = None
@@ -65,7 +65,7 @@ def counted_documents(store: Store) -> int:
 
 def settled_document(store: Store) -> int:
     """A number up to which no document can commit any more. While others write, it may be somewhat behind."""
-    return SettledEnd(store, tables.document).advance(counted_documents(store))
+    return SettledEnd(store).advance(counted_documents(store))
 
 
 class DocumentFollower:
@@ -73,7 +73,7 @@ class DocumentFollower:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._end = SettledEnd(store, tables.document)
+        self._end = SettledEnd(store)
         self._settled = 0
         """The number up to which no document can commit any more."""
 

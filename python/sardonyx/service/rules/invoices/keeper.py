@@ -21,7 +21,6 @@ from sardonyx.service.rules.invoices.preview import preview
 from sardonyx.service.rules.invoices.reports import report
 from sardonyx.service.rules.queries import payment_rule_in
 from sardonyx.service.tenants.throttle import ThrottledError
-from sardonyx.store import tables
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.details import Outage
@@ -57,7 +56,7 @@ class LedgerKeeper:
         self._joins: dict[int, SavedRule] = {}
         """The rules that an earlier release has written as joins, until they are saved again."""
         self._settling = threading.Lock()
-        self._end = SettledEnd(self._store, tables.document)
+        self._end = SettledEnd(self._store)
         self._mark: tuple[datetime, int] | None = None
         """A moment, and the newest document then, while that document is not settled."""
         self._settled: tuple[datetime | None, int] = (None, 0)
