@@ -2,6 +2,7 @@
 
 import io
 import json
+import tracemalloc
 from decimal import Decimal
 from pathlib import Path
 from xml.etree import ElementTree
@@ -14,6 +15,7 @@ from click.testing import CliRunner
 from sardonyx import Broker, Document, Limits, read_documents, read_tables
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
+from sardonyx.tables import in_memory
 
 TEXTS = ["<order><total>2</total></order>", "<order><total>3.50</total><note>Köln</note></order>"]
 ROWS = [{"note": None, "total": Decimal(2)}, {"note": "Köln", "total": Decimal("3.5")}]
@@ -60,6 +62,20 @@ def test_documents_in_memory_get_a_second_pass(kind):
     assert tables["documents"]["document_id"].to_pylist() == ids
 
 
+def test_a_long_iterator_is_not_held_in_memory(monkeypatch):
+    monkeypatch.setattr(in_memory, "_HELD_BYTES", 100_000)
+    fields = {"n": ("/r/n", "int")}
+    read_tables(iter(TEXTS), fields)  # the imports take memory too
+    tracemalloc.start()
+    try:
+        tables = read_tables((f"<r><n>{number}</n>{'x' * 50_000}</r>" for number in range(200)), fields)
+        peak_bytes = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 2_000_000
+    assert [tables.stream().read_all()["n"].to_pylist() for _ in range(2)] == [list(range(200))] * 2
+
+
 def test_a_long_column_is_read_in_order():
     texts = [f"<r><n>{number}</n><pad>{'x' * 1000}</pad></r>" for number in range(5000)] + ["<r><late>1</late></r>"]
     table = read_tables(pa.array(texts))["documents"]
@@ -67,7 +83,7 @@ def test_a_long_column_is_read_in_order():
     assert (table["n"].to_pylist(), table["late"][-1].as_py()) == ([*range(5000), None], 1)
 
 
-@pytest.mark.parametrize("form", [list, pa.array, lambda texts: pandas().Series(texts)])
+@pytest.mark.parametrize("form", [list, iter, pa.array, lambda texts: pandas().Series(texts)])
 def test_an_unreadable_document_is_a_dead_letter(form):
     with pytest.warns(UserWarning, match="dead letter"):
         tables = dict(read_tables(form(["no XML", None, "<order>", *TEXTS])))

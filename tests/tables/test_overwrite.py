@@ -79,3 +79,38 @@ def test_a_failed_conversion_removes_nothing():
     with pytest.raises(KeyboardInterrupt):
         convert(LINES, "out", overwrite=True, on_progress=interrupt)
     assert files() == before
+
+
+@TARGETS
+def test_tables_that_were_written_or_copied_one_after_another_are_the_former_ones(target):
+    """Release 0.7.0 closed its files one by one, and some file systems round times to two seconds."""
+    for seconds, path in enumerate(convert(LINES + TAXES, target).values()):
+        os.utime(path, (1000 + 2 * seconds,) * 2)
+    written = convert(LINES, target, overwrite=True)
+    assert files().keys() == {*written.values()}
+
+
+@pytest.mark.parametrize(("form", "name"), [("csv", "done.csv"), ("jsonl", "other.rescued.jsonl")])
+def test_an_empty_file_with_the_time_of_the_former_tables_stays(form, name):
+    paths = convert(TAXES, "out", format=form)
+    (own := Path("out", name)).touch()
+    shutil.copystat(paths["documents"], own)
+    convert(LINES, "out", format=form, overwrite=True)
+    assert own.exists()
+
+
+def test_no_former_table_is_ever_beside_a_new_table(monkeypatch):
+    """So neither an interruption nor a file system that ignores case can mix the two conversions."""
+    tax, replace, seen = convert(TAXES, "out")["tax"], Path.replace, []
+
+    def interrupt_once(file, path):
+        seen.append(tax.exists())
+        if len(seen) == 2:
+            raise KeyboardInterrupt
+        return replace(file, path)
+
+    monkeypatch.setattr(Path, "replace", interrupt_once)
+    with pytest.raises(KeyboardInterrupt):
+        convert(LINES, "out", overwrite=True)
+    assert not any(seen)
+    assert {path.stem for path in files()} == {"documents", "l", "rescued", "dead_letters"}

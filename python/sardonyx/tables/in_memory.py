@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import os
+import pickle
 import re
+import tempfile
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+import weakref
+from collections.abc import Iterable, Iterator, Mapping, Sized
 from dataclasses import replace
+from itertools import chain
 from typing import Any
 
 import pyarrow as pa
@@ -27,6 +31,8 @@ __all__ = ["source_of"]
 _DOCUMENT_START = re.compile(r'[\s\ufeff]*(?:<|\{\s*["}]|\[\s*[\[{"])')
 """XML or JSON. Other texts are paths or glob patterns."""
 _RUN_BYTES = 2 * 1024 * 1024
+_HELD_BYTES = 32 * 1024 * 1024
+"""An iterator's documents move to a temporary file once they exceed this size."""
 
 
 def source_of(given: Any, reader: FileReader, warn: Warn) -> Source:
@@ -44,13 +50,13 @@ def source_of(given: Any, reader: FileReader, warn: Warn) -> Source:
     if column is not None:
         return _Documents(_rows(column, pa.nulls(len(column))), warn)
     # An iterator may reuse an item as soon as it is asked for the next. Paths wait, since they may name folders.
-    items: list[Any] = [
-        item if _is_path(item) else payloads._converted_or_letter(item, reader.limits) for item in given
-    ]
-    if _are_paths(items):
-        return Source(items, warn)
-    converted = (payloads._converted_or_letter(item, reader.limits) for item in items)
-    return _Documents([_with_id(item, str(position)) for position, item in enumerate(converted)], warn)
+    items, paths = iter(given), list[Any]()
+    for item in items:
+        if not _is_path(item):
+            documents = _documents(chain(paths, [item], items), reader)
+            return _Documents(list(documents) if isinstance(given, Sized) else _Spool(documents), warn)
+        paths.append(item)
+    return Source(paths, warn)
 
 
 def _is_path(item: object) -> bool:
@@ -59,6 +65,11 @@ def _is_path(item: object) -> bool:
 
 def _are_paths(items: Iterable[object]) -> bool:
     return all(map(_is_path, items))
+
+
+def _documents(items: Iterable[Any], reader: FileReader) -> Iterator[Document | DeadLetter]:
+    for position, item in enumerate(items):
+        yield _with_id(payloads._converted_or_letter(item, reader.limits), str(position))
 
 
 def _with_id(item: Document | DeadLetter | bytes | str, position: str) -> Document | DeadLetter:
@@ -88,10 +99,31 @@ def _rows(column: pa.Array | pa.ChunkedArray, ids: pa.Array | pa.ChunkedArray) -
     return [Rows("", None, 0, batch) for batch in table.to_batches(run_rows) if len(batch)]
 
 
+class _Spool:
+    """The documents of an iterator, kept for any number of passes in bounded memory. Passes may overlap."""
+
+    def __init__(self, documents: Iterable[Document | DeadLetter]) -> None:
+        self._file = tempfile.SpooledTemporaryFile(_HELD_BYTES)  # noqa: SIM115
+        weakref.finalize(self, self._file.close)
+        self._lock = threading.Lock()
+        for document in documents:
+            self._file.write(pickle.dumps(document))
+        self._size = self._file.tell()
+
+    def __iter__(self) -> Iterator[Document | DeadLetter]:
+        offset = 0
+        while offset < self._size:
+            with self._lock:
+                self._file.seek(offset)
+                document = pickle.load(self._file)  # noqa: S301
+                offset = self._file.tell()
+            yield document
+
+
 class _Documents(Source):
     """Documents that can be read any number of times. Each is a row, unless the reader has a `record`."""
 
-    def __init__(self, runs: list[Run], warn: Warn) -> None:
+    def __init__(self, runs: Iterable[Run], warn: Warn) -> None:
         super().__init__([], warn)
         self._given_runs = runs
 

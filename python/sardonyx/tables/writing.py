@@ -103,13 +103,16 @@ def _naming(path: Path) -> Iterator[None]:
 
 @contextmanager
 def table_files(
-    paths: Mapping[str, Path], schemas: Mapping[str, pa.Schema], warn: Warn
+    paths: Mapping[str, Path], schemas: Mapping[str, pa.Schema], warn: Warn, stale_files: Collection[Path] = ()
 ) -> Iterator[Callable[[Iterable[NamedRows]], None]]:
-    """A function that adds rows to tables. Their files appear at the end of the block, unless that raises."""
+    """A function that adds rows to tables. Their files appear at the end of the block, unless that raises.
+
+    The `stale_files` are removed just before.
+    """
     first = next(iter(paths.values()))
     if unfinished := next(first.parent.glob(f".{glob.escape(first.name)}-{'[0-9a-f]' * 32}"), None):
         warn(f"another run has left unfinished files such as {unfinished}; delete them unless it is still running")
-    with _replacing_all(paths.values()) as temporary, ExitStack() as opened:
+    with _replacing_all(paths.values(), stale_files) as temporary, ExitStack() as opened:
         writers = {}
         for name, path in paths.items():
             file = opened.enter_context(io.BufferedWriter(_AppendedFile(temporary[path], path), _BUFFER_BYTES))
@@ -133,18 +136,21 @@ def _write(writers: Mapping[str, Writer], tables: Iterable[NamedRows]) -> None:
 
 
 @contextmanager
-def _replacing_all(paths: Collection[Path]) -> Iterator[dict[Path, Path]]:
+def _replacing_all(paths: Collection[Path], stale_files: Collection[Path]) -> Iterator[dict[Path, Path]]:
     """A hidden name beside each path. The files of these names replace the paths at the end of the block."""
     temporary = {path: path.with_name(f".{path.name}-{uuid.uuid4().hex}") for path in paths}
     try:
         yield temporary
+        time_ns = max(file.stat().st_mtime_ns for file in temporary.values())
         for path, file in temporary.items():
+            with suppress(OSError):  # the time shows the next conversion which tables belong together
+                os.utime(file, ns=(time_ns, time_ns))
             with _naming(path):
                 fsync_path(file)
         try:
-            _rename(temporary)
+            _rename(temporary, stale_files)
         except KeyboardInterrupt:  # new tables must not stay beside old tables
-            _rename(temporary)
+            _rename(temporary, stale_files)
             raise
     finally:
         for file in temporary.values():
@@ -154,7 +160,11 @@ def _replacing_all(paths: Collection[Path]) -> Iterator[dict[Path, Path]]:
         fsync_path(folder)
 
 
-def _rename(temporary: Mapping[Path, Path]) -> None:
+def _rename(temporary: Mapping[Path, Path], stale_files: Collection[Path]) -> None:
+    # Stale files go first, since `line.csv` and a new `Line.csv` are one file where names ignore case.
+    if all(file.exists() for file in temporary.values()):
+        for path in stale_files:
+            path.unlink(missing_ok=True)
     for path, file in temporary.items():
         if file.exists():
             file.replace(path)
