@@ -249,7 +249,7 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
             "l": {"each": "/ns:o/ns:l", "fields": {"l_exists": exists, "l_id": "ns:id", "t": taxes}},
             "p": {"path": "/ns:o/ns:p", "type": "xml"},
             "lang": "/ns:k/@xml:lang",
-            "root_document_id": "/ns:k/ns:documentId",
+            "k_document_id": "/ns:k/ns:documentId",
             "n": {"path": "/ns:k/n", "type": "array<string>"},
         },
     }

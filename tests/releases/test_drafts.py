@@ -1,4 +1,4 @@
-"""The drafts of releases keep their tables, and new drafts with short names keep the names of their columns."""
+"""The drafts of releases keep their tables, and new drafts keep the names by path."""
 
 import json
 import re
@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 import yaml
 
-from sardonyx import read_tables
 from tests.releases.archives import extract
 from tests.releases.writers import drafts
 from tests.releases.writers.drafts import INPUTS_BY_VERSION, LAYOUTS
@@ -22,8 +21,6 @@ CASES = [
     for name in INPUTS_BY_VERSION[version]
     for layout in LAYOUTS
 ]
-SHARED_TABLE = ("49b9b82", "catalog", "linked")
-"""That release put the header and the books into one table, which a new draft need not do."""
 
 
 @pytest.fixture(scope="module")
@@ -89,11 +86,10 @@ def test_a_saved_draft_keeps_its_short_names_and_padded_values(folder: Path) -> 
 
 
 @pytest.mark.parametrize(
-    ("release", "name", "layout"), [case for case in CASES if case != SHARED_TABLE and case[1] != "notices"]
+    ("release", "name", "layout"), [case for case in CASES if "--names" in drafts.INPUTS[case[1]][0]]
 )
 def test_a_path_that_had_a_column_keeps_its_name_in_a_new_draft(folder: Path, name: str, layout: str) -> None:
-    names = () if "--names" in drafts.INPUTS[name][0] else ("--names", "short")
-    new = drafts.drafted(name, layout, *names)
+    new = drafts.drafted(name, layout)
     assert differences(rows_of(released(folder, name, layout)["drafted"]), rows_of(new)) == []
 
 
@@ -102,19 +98,6 @@ def test_a_new_draft_differs_in_padding_and_in_long_times(folder: Path) -> None:
     old, new = released(folder, "notices", "plain")["drafted"], drafts.drafted("notices", "plain", "--names", "short")
     changed = {re.sub(r"/\d+", "", each.split()[0]) for each in differences(rows_of(old), rows_of(new))}
     assert changed == {f"/documents/{name}" for name in ("region", "sent", "name", "blank", "lot/code", "lot/title")}
-
-
-@pytest.mark.parametrize("release", VERSIONS)
-@pytest.mark.filterwarnings("ignore::UserWarning")  # of what a draft leaves out or rescues
-def test_python_drafts_the_same_names(folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    drafts.write_files()
-    for name, tables in {
-        "sampled invoices": read_tables("invoices", names="short", samples=2, linked=True),
-        "orders": read_tables("orders", names="short", xsd="order.xsd", linked=True),
-    }.items():
-        rows = json.loads(json.dumps({table: tables[table].to_pylist() for table in tables}, default=str))
-        assert differences(rows_of(released(folder, name, "linked")["drafted"]), rows) == []
 
 
 def test_only_additions_to_a_table_pass() -> None:

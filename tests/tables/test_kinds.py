@@ -94,9 +94,10 @@ def test_a_trailer_shares_no_column_with_the_records(record):
     def column(name, table="documents", names="short", **options):
         return read_tables(EXPORT, record=record, names=names, **options)[table][name].drop_null().to_pylist()
 
-    sales = "sale_amount" if record and "ancestors" in record else "amount"
-    assert (column(sales), column("trailer_amount")) == ([1] * 500, [500])
-    assert column(sales, "sale", linked=True) == column("amount", "sale", linked=True, names="path") == [1] * 500
+    assert (column("sale_amount"), column("trailer_amount")) == ([1] * 500, [500])
+    assert column("amount", "sale", "path", linked=True) == [1] * 500
+    sales = read_tables(EXPORT, record=record, names="short", linked=True)["sale"]
+    assert [sales[field.name].to_pylist() for field in sales.schema if field.metadata] == [[1] * 500]
     assert (column("sale__amount", names="path"), column("trailer__amount", names="path")) == ([1] * 500, [500])
 
 
@@ -216,11 +217,6 @@ def test_very_many_names_of_records_are_one_kind(caplog):
     items = "".join(f"<item{n}><a>{n}</a></item{n}>" for n in range(60))
     assert read_tables(f"<d>{items}</d>".encode(), record="/d/*")["documents"]["a"].to_pylist() == list(range(60))
     assert "60 different names" in caplog.text
-
-
-def test_splitting_the_files_of_one_root_renames_no_column_of_another():
-    paths = files("<a><meta role='x'/></a>", "<groups><group role='y'/><group role='z'/></groups>")
-    assert read_tables(paths, names="short")["documents"]["role"].to_pylist() == ["x", None, None]
 
 
 @pytest.mark.parametrize(

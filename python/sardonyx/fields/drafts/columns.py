@@ -7,7 +7,6 @@ the rescued column, which takes the values that the outline does not foresee.
 
 from __future__ import annotations
 
-import copy
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -211,36 +210,15 @@ class Columns:
             names.assign(columns, row, reserved)
             self._renamed = names.renamed
             return columns
-        released = self._released_names(reserved)
-        for names_of, key_of in ((naming.known, self._key), (released, _key_below_root)):
-            for each in flattened(columns):
-                if not each.name and (name := names_of.get(key_of(each))) and name not in reserved:
-                    each.name = name
-                    reserved.add(name)
+        for each in flattened(columns):
+            if (name := naming.known.get(self._key(each))) and name not in reserved:
+                each.name = name
+                reserved.add(name)
         assign_names(columns, reserved)
         return columns
 
     def _key(self, each: DraftedField) -> tuple[Steps, Role]:
-        return _key_below_root(each) if self._are_shared else (each.steps, each.role)
-
-    def _released_names(self, reserved: Collection[str]) -> dict[tuple[Steps, Role], str]:
-        """The names that release 0.5.0 gave, unless the draft is being extended.
-
-        That release drafted one tree for all roots. It split files only if the first few were dumps with one root, and
-        then read no other root.
-        """
-        if self._naming.known:
-            return {}
-        root, dump = self.outline.root, self._naming.dump
-        if dump is not None and dump.first_root:
-            root = next((kind for kind in self.outline.kinds if _local(kind.step) == dump.first_root), root)
-        elif dump is not None:
-            root, repeated = copy.deepcopy(root), {path[1:] for path in dump.repeated}
-            for steps, node in _elements(root, ()):
-                node.is_repeated |= tuple(map(_local, steps[1:])) in repeated
-        columns = _without_additions(_Builder((), True).columns([root]))
-        assign_names(columns, set(reserved))
-        return {_key_below_root(each): each.name for each in flattened(columns)}
+        return each.steps[1:] if self._are_shared else each.steps, each.role
 
 
 @dataclass
@@ -271,9 +249,7 @@ class _Builder:
         if node.is_empty and node.value is not None and not _is_text(node.value):
             yield _exists(path, steps)
         if node.alternates:
-            yield DraftedField(
-                path, steps, "positions", members=[_position(".", steps)], is_array=True, is_addition=True
-            )
+            yield DraftedField(path, steps, "positions", members=[_position(".", steps)], is_array=True)
 
     def _contents(self, node: Node, path: str, steps: Steps) -> Iterator[DraftedField]:
         """The fields for the value of one node, and for all that is inside it."""
@@ -309,7 +285,7 @@ def _is_text(value: ValueType | None) -> bool:
 def _exists(path: str, steps: Steps) -> DraftedField:
     """A boolean with a name of its own, since the element may have a value in the next input."""
     expression, remark = f"boolean({_through_first(path)})", "whether the element exists"
-    return DraftedField(expression, steps, "exists", {"type": "boolean"}, remark, is_addition=True)
+    return DraftedField(expression, steps, "exists", {"type": "boolean"}, remark)
 
 
 def _has_only_arrays(node: Node) -> bool:
@@ -347,7 +323,7 @@ def _position(path: str, steps: Steps) -> DraftedField:
     if path != ".":  # XPath 1.0 has no null, but an empty text is read as one
         expression = f"substring(string({expression}), 1, 9 * count({path}))"
         remark += "; null if it is absent"
-    return DraftedField(expression, steps, "position", {"type": "bigint"}, remark, is_addition=True)
+    return DraftedField(expression, steps, "position", {"type": "bigint"}, remark)
 
 
 def _records(node: Node, above: Steps, records: re.Pattern[str] | None) -> Iterator[Steps]:
@@ -369,14 +345,6 @@ def _elements(node: Node, above: Steps) -> Iterator[tuple[Steps, Node]]:
 
 def _local(step: str) -> str:
     return step.rpartition(":")[2]
-
-
-def _key_below_root(each: DraftedField) -> tuple[Steps, Role]:
-    return each.steps[1:], each.role
-
-
-def _without_additions(fields: list[DraftedField]) -> list[DraftedField]:
-    return [replace(each, members=_without_additions(each.members)) for each in fields if not each.is_addition]
 
 
 def _with_full_names(fields: list[DraftedField], around: str = "") -> Iterator[tuple[str, DraftedField]]:

@@ -67,10 +67,6 @@ class FoundDump(NamedTuple):
     """The local name of the main kind of records."""
     record: str
     """The pattern for `FileReader`."""
-    first_root: str
-    """The root element, if the first files show by themselves that it is a dump; otherwise empty."""
-    repeated: frozenset[tuple[str, ...]]
-    """The paths of local names of the records that a file repeats."""
     header: str
     """The local name of an element that stands before the records and is no record like them; otherwise empty."""
 
@@ -117,11 +113,6 @@ class _Head(NamedTuple):
     @property
     def root(self) -> str:
         return self.path[0].name
-
-    def repeated_paths(self) -> Iterator[tuple[str, ...]]:
-        for end, parent in enumerate(self.path[:-1], 1):
-            names = [kind.name for kind in self.path[:end]]
-            yield from ((*names, child.name) for child in parent.children.values() if child.count > 1)
 
     def headers(self) -> Iterator[str]:
         """The siblings before the records or their ancestors, except those that come in runs as records do."""
@@ -192,12 +183,10 @@ def find_dump(
     # Files that were not probed may have attributes around their records, and so may the rest of a nested dump.
     is_unsure = len(probed) == _MOST_FILES or len(first) < len(probed) or len(paths) > 1
     has_ancestors = is_stable or is_unsure or any(head.path[0].has_attributes for head in first)
-    is_first_dump = len({head.root for head in first}) == 1 and any(head.is_dump for head in first)
     element = max(dumps, key=lambda head: head.is_large).path[-1].name
-    repeated = frozenset(path for head in dumps for path in head.repeated_paths())
     record = "|".join(paths) + WITH_ANCESTORS * has_ancestors
     header = next((name for head in dumps for name in head.headers()), "")
-    return FoundDump(element, record, first[0].root if is_first_dump else "", repeated, header)
+    return FoundDump(element, record, header)
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,8 +40,6 @@ class DraftedField:
     members: list[DraftedField] = field(default_factory=list)
     is_array: bool = False
     value: ValueType = field(default_factory=ValueType)
-    is_addition: bool = False
-    """Whether it describes structure, for which release 0.5.0 had no field. It must not take the name of another."""
     name: str = ""
 
     @cached_property
