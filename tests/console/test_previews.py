@@ -83,6 +83,7 @@ def test_a_rule_on_absences_watches_the_open_deadlines_of_its_preview(simulated_
     desk.wait(15)
     form = desk.unshipped()
     assert "would have given 1 notification. 2 deadlines are still open." in form.text()
+    assert "Requests that are already overdue will not be sent." in form.text()
     form.save()
     desk.wait()
     assert desk.user.get("/v1/subscriptions/unshipped")["deadlines"]["open"] == 2
