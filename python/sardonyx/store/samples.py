@@ -25,6 +25,8 @@ from sardonyx.store.scope import Scope
 __all__ = ["COLUMNS", "Sample", "add", "is_listed", "newest", "remove", "streams", "upload_key", "visible"]
 
 _REMOVED_AT_A_TIME = 200
+_COMPARED_DOCUMENTS = 100_000
+"""How many of a stream's newest documents are compared with a new sample that has no search key."""
 _sample, _document, _key = tables.sample.c, tables.document.c, tables.document_key.c
 _alias = tables.document_alias.c
 
@@ -108,6 +110,7 @@ def add(database: Database, scope: Scope, samples: Sequence[Sample], now: dateti
     Raises `InvalidFieldError` if a tenant may no longer publish to their streams.
     """
     results = []
+    samples = _named_as_published(database, scope, samples)
     with database.writing() as connection:
         if scope.tenant is not None:
             _require_publishing(connection, scope.tenant.tenant_id, {sample.stream for sample in samples})
@@ -123,6 +126,29 @@ def add(database: Database, scope: Scope, samples: Sequence[Sample], now: dateti
         new = [number for number, is_known in results if not is_known]
         listed = set(connection.scalars(sa.select(_sample.number).where(_sample.number.in_(new), is_listed(scope))))
     return [(number, is_known or number not in listed) for number, is_known in results]
+
+
+def _named_as_published(database: Database, scope: Scope, samples: Sequence[Sample]) -> list[Sample]:
+    """The samples, each with the id of an equal document that the scope sees, so that `is_listed` finds this copy."""
+    payloads: dict[str, list[bytes]] = {}
+    for sample in samples:
+        if sample.search_key is None:
+            payloads.setdefault(sample.stream, []).append(sample.payload)
+    ids = {}
+    with database.reading() as connection:
+        for stream, in_stream in payloads.items():
+            is_candidate = (_document.stream == stream) & scope.documents()
+            newest_first = sa.select(_document.number).where(is_candidate).order_by(_document.number.desc())
+            before = connection.scalar(newest_first.offset(_COMPARED_DOCUMENTS).limit(1)) or 0
+            has_size = sa.func.length(_document.payload).in_(set(map(len, in_stream)))
+            # CASE makes the database compare the sizes before it reads a payload.
+            is_equal = sa.case((has_size, _document.payload.in_(in_stream)), else_=sa.false())
+            query = sa.select(_document.payload, _document.document_id)
+            for payload, name in connection.execute(query.where(is_candidate, _document.number > before, is_equal)):
+                ids[stream, bytes(payload)] = name
+    return [
+        sample._replace(document_id=ids.get((sample.stream, sample.payload), sample.document_id)) for sample in samples
+    ]
 
 
 def _require_publishing(connection: sa.Connection, tenant_id: str, wanted_streams: set[str]) -> None:

@@ -96,3 +96,36 @@ def test_nothing_is_offered_beyond_the_window_or_during_a_pause(rig):
     assert is_left_out(rig)
     rig.clock.move(timedelta(minutes=2))
     assert not is_left_out(rig)
+
+
+@on_both
+@for_both_owners
+def test_a_sample_that_equals_a_reported_request_is_not_offered(rig, tenant):
+    rig.start()
+    become(rig, tenant)
+    start_empty(rig, UNSHIPPED)
+    send(rig, order("late"))
+    rig.idle(200)
+    upload(rig, replace(order("late"), document_id="saved.xml"))
+    assert not is_left_out(rig)
+    upload(rig, order("lath"))
+    inclusion.include(rig.account, "watch")
+    finish_replay(rig)
+    rig.idle(200)
+    assert reported(rig) == ["olate", "olath"]
+
+
+def test_a_sample_is_not_reported_after_its_later_copy(rig):
+    rig.start()
+    start_empty(rig, UNSHIPPED)
+    upload(rig, replace(order("late"), document_id="saved.xml"))
+    send(rig, order("late"))
+    rig.idle(100)
+    rig.subscribe(UNSHIPPED.replace("1 min", "5 min"))
+    inclusion.include(rig.account, "watch")
+    finish_replay(rig)
+    editing.pause(rig.account, "watch")
+    editing.resume(rig.account, "watch")
+    finish_replay(rig)
+    rig.idle(400)
+    assert reported(rig) == ["olate"]

@@ -7,6 +7,7 @@ import pytest
 
 from sardonyx import Document
 from sardonyx.service.accounts import editing
+from sardonyx.store import suspension
 from tests.service.deadlines.conftest import GRACE, SPENT, at, for_both_owners, on_both, payment
 from tests.service.deadlines.inputs import send
 
@@ -123,3 +124,74 @@ def test_a_stream_may_state_its_time_in_the_documents(rig):
     rig.publish(dated("expired", 0), dated("p1", 500), dated("p2", 700))
     rig.subscribe(SPENT)
     assert totals(rig) == [("p2", "1400")]
+
+
+@pytest.mark.parametrize("change", ["higher limit and back", "suspension", "pause during the replay"])
+def test_a_key_that_has_stayed_past_the_limit_is_not_reported_again(past, stepwise, change):
+    past.start()
+    send(past, spent("p1", "a", 2000))
+    past.idle(9)
+    send(past, spent("p2", "a", 1))
+    past.subscribe(SPENT)
+    while not past.told():
+        assert past.service.stages.joins.rebuild()
+    if change == "pause during the replay":
+        editing.pause(past.account, "watch")
+    elif change == "suspension":
+        totals(past)
+        with past.service.store.writing() as connection:
+            suspension.suspend(connection, {"watch": "it costs too much"}, past.clock.now(), None)
+        past.service.stages.publishing.refresh()
+    else:
+        totals(past)
+        past.subscribe(SPENT.replace("1000", "5000"))
+        totals(past)
+    past.idle(30)
+    send(past, spent("p3", "a", 1))
+    past.idle(30)
+    if change == "higher limit and back":
+        past.subscribe(SPENT)
+    else:
+        editing.resume(past.account, "watch")
+    totals(past)
+    past.idle(WAIT)
+    assert totals(past) == [("p2", "2001")]
+
+
+@for_both_owners
+@pytest.mark.parametrize(
+    "publisher", ["shop/payment", "shop/payment[card->a] NOT FOLLOWED BY{a = b, 1 min} depot/x->b"]
+)
+def test_a_total_of_a_derived_stream_notifies_once(past, tenant, publisher):
+    past.start()
+    past.become(tenant)
+    past.subscribe(f"{publisher} PUBLISH checked", "check")
+    send(past, spent("p1", "a", 700), spent("p2", "a", 800), spent("low", "b", 900))
+    past.idle(100)
+    past.subscribe(SPENT.replace("shop/", "checked//"))
+    assert [total for _, total in totals(past)] == ["1500"]
+    past.subscribe(SPENT.replace("shop/", "checked//").replace("1000", "800"))
+    for number in range(6):
+        totals(past)
+        send(past, spent(f"more{number}", "a", 2000))
+        past.idle(200)
+    assert [told.details.total for told in past.told()] == ["1500", "900"]
+
+
+def test_a_count_that_is_already_too_low_notifies_once(past):
+    too_few = SPENT.replace("sum(v) > 1000", "count() < 4")
+    past.start()
+    for number in range(14):
+        send(past, spent(f"rare{number}", "rare", 1))
+        send(past, *(spent(f"busy{number}-{copy}", "busy", copy) for copy in range(4)))
+        past.idle(280)
+        if number == 5:
+            past.subscribe(too_few)
+            assert len(totals(past)) == 1
+        if number == 7:
+            past.subscribe(too_few.replace("< 4", "< 5"))
+        if number == 9:
+            editing.pause(past.account, "watch")
+            editing.resume(past.account, "watch")
+        totals(past)
+    assert [told.details.key for told in past.told()] == [{"c": "rare"}]

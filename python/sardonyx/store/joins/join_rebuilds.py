@@ -20,6 +20,7 @@ from sardonyx.subscriptions.tabular import FIELDS
 __all__ = [
     "Extent",
     "Inclusion",
+    "Notified",
     "beginning",
     "continuing",
     "due",
@@ -72,6 +73,17 @@ class Inclusion(NamedTuple):
     time_us: int
     former: Extent
     """What the join had until then."""
+
+
+class Notified(NamedTuple):
+    """What the log has of a join."""
+
+    requests: set[str]
+    """The ids of the requests that were reported absent."""
+    documents: dict[str, int | None]
+    """By the id of each notification, the number of its document."""
+    totals_us: dict[tuple[str | None, ...], int]
+    """By key, the time of the latest reported total. The log lacks the key of a result that `SELECT` has built."""
 
 
 def request(connection: sa.Connection, names: Sequence[str], *, are_new: bool = False) -> None:
@@ -255,10 +267,8 @@ def finish(connection: sa.Connection, rebuilds: Sequence[Any], settled: Mapping[
     connection.execute(sa.delete(tables.join_rebuild).where(~sa.exists().where(_IS_OWN)))
 
 
-def notified(
-    connection: sa.Connection, rebuild: Any, first_document: int, *, is_timed: bool
-) -> tuple[set[str], dict[str, int | None]]:
-    """For a row of `due`, the ids of the requests reported absent, and each notification's id with its document number.
+def notified(connection: sa.Connection, rebuild: Any, first_document: int, *, is_timed: bool) -> Notified:
+    """The notifications of the join in a row of `due`.
 
     Notifications from before the edit count only if the join `is_timed`, and from the number `first_document` on.
     """
@@ -268,9 +278,14 @@ def notified(
     query = sa.select(*_notification["notification_id", "document_id", "document", "details"]).where(is_wanted)
     requests = reported_requests.ids_from(connection, rebuild.subscription, first_document)
     notifications = {}
+    totals_us: dict[tuple[str | None, ...], int] = {}
     for name, document_id, number, text in connection.execute(query.filter_by(subscription_id=rebuild.subscription_id)):
         details = None if text is None else Details.of(text)
         if details is not None and details.kind == "absence" and (details.document or first_document) >= first_document:
             requests.add(document_id)
+        if details is not None and details.kind == "total" and details.due is not None:
+            key = tuple((details.key or {}).values())
+            due_us = to_microseconds(details.due)
+            totals_us[key] = max(due_us, totals_us.get(key, due_us))
         notifications[name] = number
-    return requests, notifications
+    return Notified(requests, notifications, totals_us)

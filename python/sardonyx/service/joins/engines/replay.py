@@ -39,7 +39,7 @@ from sardonyx.service.joins.engines.join_state import JoinMemory, tenant_key
 from sardonyx.service.joins.engines.replayed_frontiers import HOLD, Delay, Frontiers, ReplayedFrontiers, frontiers_at
 from sardonyx.service.joins.engines.replayed_samples import ReplayedSamples
 from sardonyx.service.joins.engines.settling import EditTimes, PastResults, fire_all, settle_absences, settle_others
-from sardonyx.service.joins.engines.standing_totals import StandingTotals, Total, total_of
+from sardonyx.service.joins.engines.standing_totals import StandingTotals, Total, compares_whole_window, total_of
 from sardonyx.service.joins.engines.usable_documents import first_usable_arrival
 from sardonyx.settings import microseconds
 from sardonyx.store import Store, completeness
@@ -318,9 +318,7 @@ class Replay:
         former = yield from fire_all(self._former)
         former_index = self._former.index
         oldest = min([first, *self.samples.numbers[:1]])
-        self._former = trial = self._engine.new_engine()  # a copy, since firing empties the state
-        copy_joins(self._engine.index, self._engine.index.ids().to_pylist(), trial.index)
-        trial.restore(self._engine.save())
+        self._former = trial = self._copy_of_engine()
         new = yield from fire_all(trial)
         joins = {}
         past: dict[str, PastResults] = {}
@@ -331,7 +329,8 @@ class Replay:
             assert outline is not None
             is_timed = outline.needs_time or outline.reads_derived
             with self._store.reading() as connection:
-                reported, logged = join_rebuilds.notified(connection, row, oldest, is_timed=is_timed)
+                reported, logged, totals_us = join_rebuilds.notified(connection, row, oldest, is_timed=is_timed)
+            reported |= self.samples.with_copies_among(reported)
             self._written.update(logged)
             for notification_id, number in logged.items():
                 self._written_for[name, number].add(notification_id)
@@ -344,8 +343,8 @@ class Replay:
                 own_times = times._replace(passed_us=self._past_until_us(self._edit, outline, times.passed_us))
             given = (owed, new.get(name, ()), known, earlier.get(name, _UNSETTLED), own_times)
             settled = settle(*given) if is_timed else _UNSETTLED
-            if outline.having is not None and not outline.reads_derived and self._is_changed(row, former_index):
-                past[name] = PastResults(owed, new.get(name, ()), logged.keys(), settled.until_us)
+            if outline.having is not None and self._is_changed(row, former_index):
+                past[name] = PastResults(owed, new.get(name, ()), logged.keys(), settled.until_us, totals_us)
                 past_keys[name] = past[name].silent_keys()
                 settled = settled._replace(past_keys=past_keys[name])
             joins[name] = settled
@@ -355,6 +354,13 @@ class Replay:
         later = [row for row in reversed(self.rebuilds) if row.document > self._edit.document]
         self._unregistered = [(row, joins.pop(row.subscription_id)) for row in later]
         self.state.joins = joins
+
+    def _copy_of_engine(self) -> JoinEngine:
+        """For firing deadlines, which empties the state."""
+        copy = self._engine.new_engine()
+        copy_joins(self._engine.index, self._engine.index.ids().to_pylist(), copy.index)
+        copy.restore(self._engine.save())
+        return copy
 
     def _is_changed(self, row: Any, former_index: _core.Index) -> bool:
         """Whether a join is new, or has another meaning or further documents than before."""
@@ -387,7 +393,18 @@ class Replay:
             known -= {(name, key) for key in results.owed_keys(now_us)}
             known |= {(name, key) for key in results.notified_keys(now_us)}
         index = self._engine.index
-        return (yield from standing.report(index, totals(index), known, self._written, partial(self._write, [], [])))
+        write = partial(self._write, [], [])
+        found = yield from standing.report(index, totals(index), known, self._written, write)
+        lasting = {
+            notification_id
+            for name, results in past.items()
+            if compares_whole_window(index, name)
+            for key, notification_id in results.lasting_ids(now_us).items()
+            if (name, key) not in found and (name, key) not in known
+        }
+        if lasting:
+            yield from standing.report_results(self._copy_of_engine(), lasting, write)
+        return found
 
     def _time_of_edit_us(self, row: Any) -> int:
         """If the documents are undated, time has gone on since the last one; otherwise this is `-FOREVER_US`."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from sardonyx.model import Document
 from sardonyx.publishing.identity import content_id
@@ -25,7 +25,11 @@ class ReplayedSamples:
         self.numbers = [row.number for row in rows]
         self.new_copies: dict[int, int] = {}
         """By the number of a sample, that of the copy which this replay has found."""
-        self._copies = {row.published_copy for row in rows}
+        self._ids = {row.number: included_samples.id_in_join(row) for row in rows}
+        self._copies = {row.published_copy: row.number for row in rows}
+        """By the number of a copy, that of its sample."""
+        self._skipped_ids: dict[int, str] = {}
+        """By the number of a sample, the id of the copy that this replay has skipped."""
         self._awaited: dict[str | None, dict[str, int]] = {}
         """By stream and digest, the samples without a copy."""
         for row in rows:
@@ -39,11 +43,15 @@ class ReplayedSamples:
     def without_copies(self, stored: Iterable[tuple[int, Document]]) -> Iterator[tuple[int, Document]]:
         """Some published documents with their numbers, except the copies of samples."""
         for number, document in stored:
-            if number in self._copies:
-                continue
-            awaited = self._awaited.get(document.stream)
+            awaited = None if number in self._copies else self._awaited.get(document.stream)
             if awaited and (sample := awaited.pop(content_id(document.payload or b""), None)):
                 self.new_copies[sample] = number
-                self._copies.add(number)
+                self._copies[number] = sample
+            if number in self._copies:
+                self._skipped_ids[self._copies[number]] = document.document_id
             else:
                 yield number, document
+
+    def with_copies_among(self, document_ids: Container[str]) -> set[str]:
+        """The ids of the samples whose skipped copies have one of some ids."""
+        return {self._ids[sample] for sample, name in self._skipped_ids.items() if name in document_ids}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Generator, Sequence
+from collections.abc import Collection, Generator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -46,6 +46,8 @@ class PastResults(NamedTuple):
     """The ids of the notifications in the log."""
     until_us: int
     """`Settled.until_us`."""
+    reported_us: Mapping[Key, int]
+    """By key, the time of the latest total in the log."""
 
     def silent_keys(self) -> set[Key]:
         """The keys with a result that notifies nobody."""
@@ -57,9 +59,24 @@ class PastResults(NamedTuple):
         return {result.key for result in unlogged if self.until_us < result.time_us <= now_us}
 
     def notified_keys(self, now_us: int) -> set[Key]:
-        """The keys whose last result up to a time is in the log, or is about to be notified."""
+        """The keys that were reported at or since their last result up to a time, or are about to be reported."""
         last = {result.key: result for result in self.new if result.time_us <= now_us}
-        return {key for key, it in last.items() if it.time_us > self.until_us or it.notification_id in self.logged}
+        return {
+            key
+            for key, result in last.items()
+            if result.time_us > self.until_us
+            or result.notification_id in self.logged
+            or result.time_us <= self.reported_us.get(key, -FOREVER_US)
+        }
+
+    def lasting_ids(self, now_us: int) -> dict[Key, str]:
+        """For a comparison of a whole window, the id of the last result of each key that is newly past the limit.
+
+        A key that is not past such a limit at `now_us` passes it as its documents leave the window, in a later result.
+        """
+        new, former = ({result.key: result for result in results} for results in (self.new, self.former))
+        known = {key for key, result in former.items() if result.time_us <= now_us}
+        return {key: last.notification_id for key, last in new.items() if last.time_us <= now_us and key not in known}
 
 
 def fire_all(engine: JoinEngine) -> Generator[None, None, dict[str, list[Result]]]:
