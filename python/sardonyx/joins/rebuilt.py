@@ -118,7 +118,8 @@ class RebuiltState[E: _Engine]:
 
     def notifies(self, name: str, document_id: str, time_us: int, key: Key | None = None) -> bool:
         """Whether a result of one of its joins is news, given its last document, its time and its key."""
-        settled = self.joins[name]
+        if (settled := self.joins.get(name)) is None:  # another thread has just given up the join
+            return False
         if settled.past_keys is not None and key is not None and key not in settled.past_keys:
             return True
         if settled.requests is None:

@@ -129,3 +129,16 @@ def test_a_sample_is_not_reported_after_its_later_copy(rig):
     finish_replay(rig)
     rig.idle(400)
     assert reported(rig) == ["olate"]
+
+
+def test_deadlines_can_be_listed_while_another_thread_gives_up_a_rebuilt_join(rig, monkeypatch):
+    rig.start()
+    send(rig, order("stored"))
+    rig.account.register(Subscription("watch", UNSHIPPED, "xscl"), replay=True)
+    finish_replay(rig)
+    engine = rig.service.stages.joins._deadlines.engine("")
+    (state,) = engine.rebuilt
+    assert engine.pending("watch", 1)[0] == 1
+    monkeypatch.setattr(type(state), "answers_for", lambda *_: True)
+    state.joins = {}
+    assert engine.pending("watch", 1) == (0, [])
