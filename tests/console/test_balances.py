@@ -51,6 +51,12 @@ HALF = paid("A-1", 50)
 IDENTIFIED_HALF = paid("A-1", 50, ref="77")
 BATCH = entry(own("A-1", 25), own("A-1", 25), amount=50, ref="77")
 LUMP = entry(amount=50, ref="77", more="<AddtlNtryInf>Batch with A-1</AddtlNtryInf>")
+MIXED_BATCH = entry(own("B-1", 20), own("A-1", 30), amount=50, ref="77")
+BEFORE_FEES = "<AmtDtls><InstdAmt><Amt Ccy='EUR'>100</Amt></InstdAmt></AmtDtls><RtrInf/>"
+RETURN_WITH_FEES = entry(
+    transaction("RETOUR", end_to_end="e1", more=f"<Amt Ccy='EUR'>97</Amt>{BEFORE_FEES}"),
+    amount=97, direction="CRDT", day="2026-05-02",
+)  # fmt: skip
 
 CASES = {
     "instalments": ([A, bank(paid("A-1", 30)), bank(paid("A-1", 70, 9))], {}),
@@ -79,11 +85,16 @@ CASES = {
     "two references": ([A, bank(IDENTIFIED_HALF), bank(paid("A-1", 50, ref="78"))], {}),
     "one reference on two accounts": ([A, bank(IDENTIFIED_HALF), bank(IDENTIFIED_HALF, account="XX11")], {}),
     "a reference that is used again": ([A, bank(paid("A-1", 30, ref="1")), bank(paid("A-1", 70, 9, "1"))], {}),
-    "a placeholder as the reference": ([A, *(bank(paid("A-1", 50, day, "NONREF")) for day in (1, 2))], {}),
+    **{f"the placeholder {word} as the reference": ([A, *(bank(paid("A-1", 50, day, word)) for day in (1, 2))], {})
+        for word in ("NONREF", "NOTPROVIDED", "Not provided", "N/A", "0000")},
     "a reference in only one message": ([A, bank(HALF, kind="052"), bank(IDENTIFIED_HALF)], {"A-1": "50 partly_paid"}),
     "the reference of an entry or its transaction": (
         [A, bank(IDENTIFIED_HALF), bank(entry(own("Invoice A-1", 50, "77"), amount=50))], {"A-1": "50 partly_paid"}),
     "a batch and its sum": ([A, bank(LUMP), bank(BATCH, kind="054"), bank(BATCH)], {"A-1": "50 partly_paid"}),
+    "a batch with different amounts and its sum": (
+        [A, bank(LUMP), bank(MIXED_BATCH, kind="054"), bank(MIXED_BATCH)], {"A-1": "70 partly_paid"}),
+    "a batch on two pages": (
+        [A, *(bank(entry(own("A-1", 10 + at), own("A-1", 40 - at), amount=100, ref="77")) for at in (0, 1))], {}),
     "overlapping statements": ([A, bank(HALF), bank(HALF)], {"A-1": "50 partly_paid"}),
     "equal bookings in one message": ([A, bank(HALF), bank(HALF, HALF)], {}),
     "equal bookings in two messages": (
@@ -105,9 +116,16 @@ CASES = {
     "rent": ([*RENT, bank(paid("Flat 7"))], {"M-2": "100 no_payment", "M-3": "100 no_payment"}),
     "rent for a month and a half": ([*RENT, bank(paid("Flat 7", 150))],
         {"M-2": "50 partly_paid", "M-3": "100 no_payment"}),
+    "rent with two spellings of its reference": (
+        [RENT[1], bill("M-2", reference="FLAT 7"), bank(paid("Flat 7"))], {"M-2": "100 no_payment"}),
+    "a creditor's reference in two spellings": (
+        [bill("M-1", reference="+++090/9337+++", issued="2026-01-01"), bill("M-2", reference="909337"),
+         bank(paid("", structured="0909337"))], {"M-2": "100 no_payment"}),
     "rent with its number": ([*RENT, bank(paid("Flat 7, M-2"))], {"M-1": "100 no_payment", "M-3": "100 no_payment"}),
     "one number of two suppliers": (
         [A, bill("A-1", 30, supplier="Tin"), bank(paid("A-1", 30))], {"A-1": "100 no_payment"}),
+    "a number that one of two suppliers also has as its reference": (
+        [A, bill("A-1", 30, supplier="Tin", reference="A-1"), bank(paid("A-1", 30))], {"A-1": "100 no_payment"}),
     "too much for one of two suppliers": (
         [A, bill("A-1", 30, supplier="Tin"), bank(paid("A-1", 130))], {"A-1": "30 no_payment"}),
 
@@ -127,6 +145,9 @@ CASES = {
         {}),
     "a return with only the id": (
         [A, bank(paid("A-1", end_to_end="e1"), back(end_to_end="e1"))], {"A-1": "100 returned"}),
+    "that id with the amount before fees": (
+        [A, bank(paid("A-1", end_to_end="e1"), RETURN_WITH_FEES)], {"A-1": "100 returned"}),
+    "a placeholder as that id": ([A, bank(paid("A-1", end_to_end="NONREF"), back(end_to_end="NONREF"))], {}),
     "that id with another amount": ([A, bank(paid("A-1", end_to_end="e1"), back(amount=7, end_to_end="e1"))], {}),
     "that id weeks later": ([A, bank(paid("A-1", end_to_end="e1"), back(day=29, end_to_end="e1"))], {}),
     "a returned instalment": (

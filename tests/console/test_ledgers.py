@@ -1,5 +1,6 @@
 """The ledger of a rule for missing payments: its reports, its time, its tenants, and retention."""
 
+import json
 from datetime import timedelta
 
 import pytest
@@ -9,6 +10,7 @@ from sardonyx import Document, Subscription
 from sardonyx.routing.necessary import IndexedFilters
 from sardonyx.service.joins import SourceProgress
 from sardonyx.service.rules.invoices import ledger
+from sardonyx.service.rules.invoices.keeper import LedgerKeeper
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.details import Outage
@@ -16,6 +18,8 @@ from sardonyx.store.service.ledgers import heads
 from tests.console.books import STREAMS, UNPAID, books
 from tests.console.forms import Form
 from tests.console.ledger import entry, invoice, returned, statement, transaction
+from tests.console.settling import CAMT, UBL
+from tests.releases.test_service import FIXTURES
 from tests.service.channels.alerts import until
 from tests.service.channels.conftest import mailbox
 from tests.service.documents.conftest import exported, names, upload
@@ -24,6 +28,7 @@ from tests.service.tenants.conftest import on_both, site
 __all__ = ["books", "mailbox", "site"]
 
 DAY = 24 * 60
+KEPT_FOR_A_DAY = {name: settings | {"keep_days": 1} for name, settings in STREAMS.items()}
 
 
 def book(books, name, *booked):
@@ -94,6 +99,17 @@ def test_a_return_after_the_deadline_is_reported_at_once_and_counted(books):
     books.wait()
     assert books.reported() == ["R-2", "R-1", "R-1"]
     assert len({alarm["notification_id"] for alarm in books.user.get("/v1/notifications")}) == 3
+
+
+def test_a_return_is_reported_once_if_only_its_second_message_has_the_banks_reference(books):
+    books.start()
+    books.save()
+    books.send("R-1")
+    books.pay("R-1", day="2026-05-01")
+    for name, reference in (("report", ""), ("statement", "77")):
+        book(books, name, returned("R-1", day="2026-05-02", ref=reference))
+        books.wait(31)
+        assert books.reported() == ["R-1"]
 
 
 def test_the_rule_watches_the_open_invoices_that_its_preview_has_counted(books):
@@ -264,8 +280,72 @@ def test_retention_spares_what_open_invoices_need_and_reopens_nothing(books):
     ] == [0] * 4
 
 
+def test_a_statement_with_several_bookings_expires_when_its_open_invoice_is_paid(books):
+    books.start(streams=KEPT_FOR_A_DAY)
+    books.save()
+    books.send("R-1", "R-2")
+    book(books, "s", entry(transaction("R-1"), amount="40.00"), entry(transaction("R-2")), entry(transaction("Tax")))
+    books.wait(2 * DAY)
+    tidy(books)
+    assert stored(books) == ["R-1", "s"]
+    books.pay("R-1", amount="60.00")
+    books.wait(2 * DAY)
+    tidy(books)
+    assert stored(books) == []
+
+
+def test_retention_waits_for_a_ledger_that_has_not_begun_to_read(books, site, monkeypatch):
+    """After an upgrade, retention and the first step of a ledger start at the same time."""
+    books.start(streams=KEPT_FOR_A_DAY)
+    books.send("R-1", "R-2")
+    books.pay("R-2")
+    upload(books.user, invoice("S-1"))
+    with monkeypatch.context() as patch:
+        patch.setattr(ledger.Ledger, "advance", lambda self, up_to: setattr(self, "read_up_to", up_to))
+        books.save(window=3, unit="d")
+        site.client.portal.call(books.clock.move, timedelta(days=2))
+        site.client.portal.call(site.service.tidy)
+    books.restart()
+    books.wait(2 * DAY)
+    assert books.reported() == ["R-1", "S-1"]
+
+
+@pytest.mark.parametrize("tenant", ["", "acme"])
+def test_a_former_join_hands_over_its_open_invoices_after_retention(books, site, monkeypatch, tenant):
+    books.start(streams=KEPT_FOR_A_DAY)
+    books.become(tenant)
+    books.pay("R-0")
+    books.wait(2 * DAY)
+    tidy(books)
+    (former, *_) = json.loads((FIXTURES / "30c70b4" / "balances" / "expected.json").read_text())["rules"]
+    with monkeypatch.context() as patch:
+        patch.setattr(LedgerKeeper, "_replace_joins", lambda self: None)
+        books.user.subscribe(
+            "unpaid", former["query"], language="xscl", namespaces={**UBL.namespaces, **CAMT.namespaces}
+        )
+        books.send("R-1", "R-2")
+        books.pay("R-2")
+        books.wait(DAY)
+        site.running.close()
+    books.restart()
+    assert books.user.get("/v1/subscriptions/unpaid")["language"] == "xpath3"
+    books.wait(31 * DAY)
+    assert books.reported() == ["R-1"]
+
+
+def test_a_tenants_rule_for_any_stream_keeps_no_document_of_other_streams(books):
+    books.start(streams=STREAMS | {"other": {"keep_days": 1}})
+    books.become("acme")
+    books.save(reply_stream="")
+    books.operator.publish("other", "order", "<order/>")
+    books.wait(2 * DAY)
+    for _ in range(2):
+        tidy(books)
+    assert stored(books) == []
+
+
 def test_retention_waits_for_the_ledger_and_a_new_rule_says_what_it_has_not_seen(books, site):
-    books.start(streams={name: settings | {"keep_days": 1} for name, settings in STREAMS.items()})
+    books.start(streams=KEPT_FOR_A_DAY)
     books.pay("R-0")
     books.wait(2 * DAY)
     tidy(books)
@@ -279,6 +359,18 @@ def test_retention_waits_for_the_ledger_and_a_new_rule_says_what_it_has_not_seen
     assert books.user.get("/v1/notifications")[0]["uncertainty"] == "before_start"
     assert "were not seen" in (page := books.user.get("/subscriptions/unpaid"))
     assert "Uncertain" not in page
+
+
+def test_rent_whose_statement_has_expired_before_the_rule_takes_no_later_payment(books):
+    books.start(streams=STREAMS | {"camt": KEPT_FOR_A_DAY["camt"]})
+    for month in (1, 2):
+        books.user.publish("ubl", f"M-{month}", invoice(f"M-{month}", reference="Flat 7"))
+        book(books, f"s{month}", entry(transaction("Flat 7"), ref=str(month)))
+        books.wait(31 * DAY)
+        if month == 1:
+            tidy(books)
+            books.save()
+    assert (books.reported(), books.states()["M-2"]) == ([], "paid")
 
 
 def test_a_new_document_is_settled_only_with_its_own_invoices(books, monkeypatch):
@@ -298,6 +390,33 @@ def test_a_new_document_is_settled_only_with_its_own_invoices(books, monkeypatch
     books.user.ok("POST", "/v1/subscriptions/unpaid/resume")
     assert books.user.get("/v1/subscriptions/unpaid")["deadlines"]["open"] == 31
     assert settled == [2, 1, 3]
+
+
+def test_the_invoices_of_a_batch_are_not_settled_with_each_later_batch(books, monkeypatch):
+    """The rent is in each batch, and would link them all."""
+
+    def month(number):
+        books.user.publish("ubl", f"M-{number}", invoice(f"M-{number}", reference="Flat 7"))
+        amounts = {f"R-{number}-{at}": at + 1 for at in range(20)}
+        books.user.publish_many("ubl", {name: invoice(name, amount) for name, amount in amounts.items()})
+        books.wait()
+        amounts["Flat 7"] = 100
+        details = [transaction(text, more=f"<Amt Ccy='EUR'>{amount}</Amt>") for text, amount in amounts.items()]
+        book(books, f"sum {number}", entry(amount=310, ref=f"B{number}", more="<AddtlNtryInf>Flat 7</AddtlNtryInf>"))
+        for kind in ("053", "054"):
+            book(books, f"{kind} {number}", entry(*details[::-1], amount=310, ref=f"B{number}"))
+            books.wait()
+
+    books.start()
+    books.save()
+    for number in range(3):
+        month(number)
+    settled = []
+    settle = ledger.settle
+    monkeypatch.setattr(ledger, "settle", lambda facts, terms: settled.extend(facts) or settle(facts, terms))
+    books.user.publish("ubl", "M-3", invoice("M-3", reference="Flat 7"))
+    books.wait(31)
+    assert (books.reported(), len(settled)) == (["M-3"], 4 + 3 * 3)
 
 
 def test_an_imported_rule_runs_and_its_streams_are_wanted_even_in_a_pause(books, site):

@@ -111,9 +111,9 @@ payments:
   entry: camt:Ntry
   day: camt:BookgDt/*
   transaction: "*[self::camt:TxDtls or self::camt:Ntry[not(camt:NtryDtls/camt:TxDtls)]]"
-  payer_id: camt:Refs/camt:EndToEndId[. != 'NOTPROVIDED']
-  reference: camt:Refs/camt:AcctSvcrRef[. != 'NOTPROVIDED' and . != 'NONREF']
-  entry_reference: ancestor-or-self::camt:Ntry/camt:AcctSvcrRef[. != 'NOTPROVIDED' and . != 'NONREF']
+  payer_id: camt:Refs/camt:EndToEndId[not(matches(., '^\s*(NOT ?PROVIDED|NONREF)\s*$', 'i'))]
+  reference: camt:Refs/camt:AcctSvcrRef
+  entry_reference: ancestor-or-self::camt:Ntry/camt:AcctSvcrRef
   entry_amount: ancestor-or-self::camt:Ntry/camt:Amt
   booked: ancestor-or-self::camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'])]
   outgoing: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'DBIT'

@@ -11,7 +11,7 @@ from decimal import Decimal
 from sardonyx.service.rules.invoices.bookings import Booked, distinct
 from sardonyx.service.rules.invoices.debts import Debt, Terms, debts_of
 from sardonyx.service.rules.invoices.facts import Booking, Claim, Fact, Money, Name, Remittance, reaches
-from sardonyx.service.rules.invoices.mentions import mentions
+from sardonyx.service.rules.invoices.mentions import mentions, plain_form
 from sardonyx.service.rules.invoices.outcome import Balance, Payment
 
 __all__ = ["settle"]
@@ -44,7 +44,7 @@ def _day(booking: Booking) -> date:
 
 def _order(booked: Booked) -> tuple[date, bool, datetime, int, int]:
     booking = booked.booking
-    return _day(booking), booking.is_return, booking.time, min(booked.messages), booking.position
+    return _day(booking), booking.is_return, booking.time, booked.places[0][0], booking.position
 
 
 @dataclass(eq=False, slots=True)
@@ -85,7 +85,7 @@ class _Transfer:
     names: Sequence[Name]
     excluded: frozenset[_Account] = frozenset()
     """The debts that have a part of their own in the payment."""
-    suppliers: dict[Name, str] = field(default_factory=dict)
+    suppliers: dict[str, str] = field(default_factory=dict)
     """Several suppliers may use a number, but a transfer pays only one of them under that number."""
     spent_on: list[_Account] = field(default_factory=list)
     uncovered: tuple[_Account, ...] = ()
@@ -194,21 +194,22 @@ class _Books:
         last_start = booking.time + reached[0].debt.terms.earlier if reached else booking.time
         return [account for account in reached if account.debt.start <= last_start]
 
-    def _next_debts(self, transfer: _Transfer) -> dict[Name, _Account]:
-        """The open debt for which each name of a transfer stands, which is the oldest if several share the name.
+    def _next_debts(self, transfer: _Transfer) -> dict[str, _Account]:
+        """By `plain_form`, the open debt for which each name of a transfer stands. See `_first_to_pay`.
 
         A shared reference stands for nothing if the transfer also has the number of one of those debts.
         """
-        groups = {}
-        for name in transfer.names:
-            named = self._with_name(transfer.booked.booking, name, transfer.currency)
+        groups: dict[str, list[_Account]] = {}
+        for spelling in transfer.names:
+            name = plain_form(spelling)
+            named = self._with_name(transfer.booked.booking, spelling, transfer.currency)
             if group := [
                 account
                 for account in named
                 if account.paid < account.least and account not in transfer.excluded
                 if transfer.suppliers.get(name, account.supplier) == account.supplier
             ]:
-                groups[name] = group
+                groups[name] = sorted({*groups[name], *group}) if name in groups else group
         votes = Counter(supplier for group in groups.values() for supplier in {account.supplier for account in group})
 
         def rank(account: _Account) -> tuple[int, bool]:
@@ -219,7 +220,7 @@ class _Books:
             groups[name] = [account for account in group if account.supplier == supplier]
         sets = {frozenset(group) for group in groups.values()}
         return {
-            name: group[0]
+            name: _first_to_pay(group, transfer.booked.booking)
             for name, group in groups.items()
             if len(group) == 1 or not any(other < set(group) for other in sets)
         }
@@ -282,7 +283,7 @@ class _Books:
             payment
             for payment in reversed(self._payments[back.payer_id])
             if payment in self._standing and (_day(back) - _day(payment)).days <= _RETURN_DAYS
-            if set(payment.amounts) & set(back.amounts)
+            if payment.all_amounts & back.all_amounts
         )
         names = {name for remittance in back.remittances for name in self._mentioned.get(remittance, ())}
         named = {account for money in _amounts(back) for account in self._named(back, names, money.currency)}
@@ -299,6 +300,14 @@ class _Books:
             return both[0]
         latest_first = sorted(differences, key=lambda payment: _order(self._standing[payment][0].booked), reverse=True)
         return min(latest_first, key=differences.__getitem__, default=next(iter(same_ids), None))
+
+
+def _first_to_pay(sharing: Sequence[_Account], booking: Booking) -> _Account:
+    """The oldest of the debts that share a reference. Rent that was probably paid unseen yields to later rent."""
+    if not sharing[0].debt.may_have_unseen_payments:
+        return sharing[0]
+    seen = (account for account in sharing if not account.debt.may_have_unseen_payments)
+    return next((account for account in seen if account.debt.start <= booking.time), sharing[0])
 
 
 def _amounts(booking: Booking) -> Sequence[Money]:

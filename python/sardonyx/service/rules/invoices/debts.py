@@ -26,6 +26,8 @@ class Terms(NamedTuple):
     """In percent."""
     zone: tzinfo
     """The time zone in which a due date ends."""
+    unseen_before: datetime | None = None
+    """Retention had deleted the bank messages before this time when the rule began."""
 
 
 class Credit(NamedTuple):
@@ -59,6 +61,11 @@ class Debt:
     def latest(self) -> Claim:
         """The version that counts."""
         return self.versions[-1]
+
+    @property
+    def may_have_unseen_payments(self) -> bool:
+        """Whether it is older than all bank messages that retention had left."""
+        return self.terms.unseen_before is not None and self.start < self.terms.unseen_before
 
     @property
     def names(self) -> set[Name]:

@@ -85,6 +85,8 @@ class Booking:
     """As `Claim.time`."""
     amounts: tuple[Money, ...] = ()
     """The amount in each currency in which the bank states it."""
+    other_amounts: tuple[Money, ...] = ()
+    """The further amounts in those currencies, such as the amount before fees. They only match a return."""
     remittance: Remittance = Remittance()  # noqa: RUF009  it is immutable
     """The texts outside its `parts`."""
     parts: tuple[Part, ...] = ()
@@ -97,6 +99,8 @@ class Booking:
     entry_reference: str = ""
     """The bank's reference of the entry, which may hold several transactions."""
     entry_amount: Decimal | None = None
+    batch_position: int = 0
+    """Its place among the bookings with its `entry_reference`, from 1; 0 if its message has no other such booking."""
     reference: str = ""
     """The bank's reference of the transaction."""
     payer_id: str = ""
@@ -105,6 +109,11 @@ class Booking:
     text: str = ""
     """The payer's text, for people."""
     kind: Literal["booking"] = "booking"
+
+    @property
+    def all_amounts(self) -> set[Money]:
+        """A return repeats one of the amounts of its payment."""
+        return {*self.amounts, *self.other_amounts}
 
     @property
     def remittances(self) -> list[Remittance]:

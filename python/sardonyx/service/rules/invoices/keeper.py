@@ -291,6 +291,8 @@ class LedgerKeeper:
             while after is not None and not ledger.is_rebuilding:
                 with ledger.lock:
                     after = ledger.tidy(after, self._stages.clock.now())
+            with ledger.lock:
+                ledger.save_progress()
 
     # For pages
 

@@ -14,6 +14,7 @@ from sardonyx.model import to_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.rules.invoices import links
 from sardonyx.service.rules.invoices.balances import settle
+from sardonyx.service.rules.invoices.bookings import Place
 from sardonyx.service.rules.invoices.facts import Claim, Fact, fact_of, json_of
 from sardonyx.service.rules.invoices.outcome import Balance
 from sardonyx.service.rules.invoices.reading import Reader, terms_of
@@ -25,7 +26,7 @@ from sardonyx.store.service.ledgers.balances import State
 from sardonyx.store.service.ledgers.entries import Entry
 from sardonyx.store.service.ledgers.heads import Head, SavedRule
 
-__all__ = ["Ledger", "unseen_before"]
+__all__ = ["Ledger", "stored_streams", "unseen_before"]
 
 _BATCH_DOCUMENTS = 200
 _BATCH_BYTES = 2**20
@@ -59,7 +60,7 @@ class Ledger:
         self.is_outdated = False
         """Whether its rule has changed, so that another object takes its place."""
         self._store = account.store
-        self._streams = [side.stream and account.scope.stored_stream(side.stream) for side in rule.selections]
+        self._streams = stored_streams(account, rule)
         cost_limit = account.owner.budget().limits.cost_limit  # with a higher limit, it can read more documents
         meaning = (known.subscription.query, self.reader.queries, account.scope.streams, self.terms.zone, cost_limit)
         self._meaning = zlib.crc32(repr(meaning).encode()) + 1
@@ -88,8 +89,9 @@ class Ledger:
         if self.head.meaning != self._meaning:
             self._start_again()
             return True
+        head = self.head._replace(last_document=max(self.head.last_document, self.read_up_to or 0))
         with self._store.reading() as connection:
-            rows = heads.unread(connection, self.head, self.account.scope, up_to, _BATCH_DOCUMENTS)
+            rows = heads.unread(connection, head, self.account.scope, up_to, _BATCH_DOCUMENTS)
             if not rows:
                 self.next_deadline = balances.next_deadline(connection, self.saved.number)
                 self.read_up_to = up_to
@@ -97,6 +99,13 @@ class Ledger:
         sizes = accumulate((row.size for row in rows), initial=0)
         self._add([row for row, before in zip(rows, sizes, strict=False) if before < _BATCH_BYTES])
         return True
+
+    def save_progress(self) -> None:
+        """Retention waits in all streams for a rule that names no stream, also in those that the rule may not read."""
+        if None in self._streams and (self.read_up_to or 0) > self.head.last_document:
+            with self._store.writing() as connection:
+                head = self.change(connection, last_document=self.read_up_to)
+            self.follow(head)
 
     def change(self, connection: Any, **columns: Any) -> Head | None:
         """Begin to write, and return the row to keep after the commit; None if the ledger or its rule has changed."""
@@ -158,12 +167,13 @@ class Ledger:
             invoices = {fact.document for fact in facts.values() if isinstance(fact, Claim)}
             former = balances.read(connection, number, invoices)
         states = []
-        needed = set[int]()
-        for balance in settle(facts.values(), self.terms):
+        needed = set[Place]()
+        for balance in settle(facts.values(), self.terms._replace(unseen_before=self.head.unseen_before)):
             states += (own := list(self._states(balance, former)))
             needed |= balance.evidence if own[-1].report_at or own[-1].overdue_since else set()
         needed_until = {
-            entry: self._needed_until(fact) if fact.document in needed else None for entry, fact in facts.items()
+            entry: self._needed_until(fact) if (fact.document, fact.position) in needed else None
+            for entry, fact in facts.items()
         }
 
         added = [
@@ -258,6 +268,11 @@ class Ledger:
                     entries.delete(connection, number, set(deleted), keys)
             self.follow(head)
         return abandoned[-1] if len(abandoned) == _TIDIED_ENTRIES else None
+
+
+def stored_streams(account: Account, rule: Rule) -> list[str | None]:
+    """The stored names of the streams of a rule's invoices and bank messages; None for any stream."""
+    return [side.stream and account.scope.stored_stream(side.stream) for side in rule.selections]
 
 
 def unseen_before(account: Account, rule: Rule) -> datetime | None:

@@ -54,7 +54,7 @@ def own_topics(fact: Fact) -> set[int]:
     topics: list[object]
     if isinstance(fact, Booking):
         topics = [("booking", identity) for identity in identities(fact)]
-        topics += (("payer", fact.payer_id, money) for money in fact.amounts if fact.payer_id)
+        topics += (("payer", fact.payer_id, money) for money in fact.all_amounts if fact.payer_id)
     else:
         kind = "credit note" if fact.is_credit_note else "debt"
         topics = [(kind, key) for key in numbers_with_suppliers(fact, [fact.number])]

@@ -13,7 +13,7 @@ from sardonyx.errors import LimitError
 from sardonyx.model import Document
 from sardonyx.service.rules.invoices.facts import Name, Remittance
 
-__all__ = ["mentions", "name_key", "text_keys"]
+__all__ = ["mentions", "name_key", "plain_form", "text_keys"]
 
 _JOIN = """SELECT <named/> FROM /name->n FOLLOWED BY{
 sx:mentions(p/text, n/text, p/structured) OR sx:reference(p/reference) = sx:reference(n/reference), INF
@@ -47,6 +47,15 @@ def mentions(names: Collection[Name], remittances: Iterable[Remittance]) -> dict
     for name, payment in sorted(tuple(map(int, pair.documents)) for pair in report):
         found[candidates[payment - len(asked)]].append(asked[name])
     return dict(found)
+
+
+def plain_form(name: Name) -> str:
+    """The form that the spellings of one reference share.
+
+    >>> plain_form(Name("00 RF-47", True))
+    'rf47'
+    """
+    return "".join(_words(name.text)).lstrip("0")
 
 
 def name_key(name: str) -> str:

@@ -14,7 +14,7 @@ from sardonyx.model import Subscription, from_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.changes import Definition
 from sardonyx.service.joins import MOST_LISTED
-from sardonyx.service.rules.invoices.ledger import Ledger, unseen_before
+from sardonyx.service.rules.invoices.ledger import Ledger, stored_streams, unseen_before
 from sardonyx.service.rules.invoices.reading import terms_of
 from sardonyx.service.rules.queries import payment_rule_in
 from sardonyx.service.rules.rule import Rule
@@ -49,18 +49,24 @@ def opening(
     unseen = unseen_before(account, rule)
     is_join = known is not None and known.subscription.language == "xscl"
     inherited = _inherited(account, known, rule, unseen) if known is not None and is_join else None
+    invoice_stream, bank_stream = stored_streams(account, rule)
+
+    def create(connection: Any, head: Head) -> None:
+        """Retention waits for the streams of a ledger, also before its first step."""
+        head = head._replace(direction=rule.direction, invoice_stream=invoice_stream, bank_stream=bank_stream)
+        heads.create(connection, head)
 
     def begin(connection: Any) -> None:
         number = heads.number_of(connection, stored_id)
         if number is None or heads.head_of(connection, number) is not None:
             return
         if inherited is not None:
-            heads.create(connection, inherited[0])
+            create(connection, inherited[0])
             balances.write(connection, number, inherited[1])
             return
         first = heads.newest_document(connection) + 1
         included_at = None if replay is False else now
-        heads.create(connection, Head(number, first_document=first, included_at=included_at, unseen_before=unseen))
+        create(connection, Head(number, first_document=first, included_at=included_at, unseen_before=unseen))
         if replay and with_samples:
             included_samples.include(connection, account.scope, stored_id, [side.stream for side in rule.selections])
 

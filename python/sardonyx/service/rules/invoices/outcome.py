@@ -13,7 +13,7 @@ from typing import NamedTuple
 from pydantic import TypeAdapter
 
 from sardonyx.profiles.display import formatted
-from sardonyx.service.rules.invoices.bookings import Booked
+from sardonyx.service.rules.invoices.bookings import Booked, Place
 from sardonyx.service.rules.invoices.debts import Credit
 from sardonyx.service.rules.invoices.facts import Money
 from sardonyx.store.details import UnpaidReason
@@ -28,8 +28,8 @@ def _written(money: Money) -> str:
 class Payment(NamedTuple):
     """The share of one invoice in a payment or in a return."""
 
-    messages: tuple[int, ...]
-    """The numbers of the bank messages that report the booking, the lowest first."""
+    places: tuple[Place, ...]
+    """As `Booked.places`."""
     day: date | None
     share: Money
     total: Money | None
@@ -42,7 +42,12 @@ class Payment(NamedTuple):
         booking = booked.booking
         in_currency = (money for money in booking.amounts if money.currency == share.currency)
         total = next(in_currency, next(iter(booking.amounts), None))
-        return cls(tuple(sorted(booked.messages)), booking.day, share, total, booking.text)
+        return cls(booked.places, booking.day, share, total, booking.text)
+
+    @property
+    def messages(self) -> list[int]:
+        """The numbers of the bank messages that report the booking, the lowest first."""
+        return [document for document, _ in self.places]
 
     @property
     def amount(self) -> str:
@@ -85,11 +90,11 @@ class Balance:
         return max((returned.messages[0] for returned in self.returns), default=0)
 
     @property
-    def evidence(self) -> set[int]:
-        """The numbers of all documents that it is made of."""
+    def evidence(self) -> set[Place]:
+        """The place of one fact in each document that it is made of."""
+        claims = (*self.documents, *(credit.document for credit in self.credits))
         bookings = (*self.payments, *self.returns, *self.shared)
-        messages = (number for booking in bookings for number in booking.messages)
-        return {*self.documents, *(credit.document for credit in self.credits), *messages}
+        return {(document, 0) for document in claims}.union(*(booking.places for booking in bookings))
 
     @property
     def reason(self) -> UnpaidReason:

@@ -14,6 +14,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import SHOWN
 from sardonyx.service.rules.invoices.balances import settle
 from sardonyx.service.rules.invoices.facts import Fact
+from sardonyx.service.rules.invoices.ledger import unseen_before
 from sardonyx.service.rules.invoices.reading import Reader, terms_of
 from sardonyx.service.rules.rule import Rule
 from sardonyx.store.reading import history
@@ -51,7 +52,8 @@ def preview(account: Account, rule: Rule, documents: int, *, with_samples: bool)
         except (DocumentError, EvaluationError) as error:
             errors.append(error.message)
     now = account.clock.now()
-    unpaid = [balance for balance in settle(facts, terms_of(account, rule)) if balance.is_selected and balance.is_open]
+    terms = terms_of(account, rule)._replace(unseen_before=unseen_before(account, rule))
+    unpaid = [balance for balance in settle(facts, terms) if balance.is_selected and balance.is_open]
     overdue = {balance.documents[-1] for balance in unpaid if balance.deadline <= now}
     tried = Counter(row.received_at.date() for row in rows)
     matched = Counter(row.received_at.date() for row in rows if row.number in overdue)

@@ -20,6 +20,7 @@ from sardonyx.profiles.listing import day_of
 from sardonyx.profiles.rule_terms import Payments
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import holding
+from sardonyx.service.rules.invoices.bookings import with_batch_positions
 from sardonyx.service.rules.invoices.debts import Terms
 from sardonyx.service.rules.invoices.facts import Booking, Claim, Fact, Money, Name, Part, Remittance
 from sardonyx.service.rules.payments import returns, transactions
@@ -31,6 +32,7 @@ from sardonyx.store.reading import history
 __all__ = ["Reader", "terms_of"]
 
 _AMOUNT = re.compile(r"[+-]?([0-9]{1,18}(\.[0-9]*)?|\.[0-9]+)")
+_PLACEHOLDER = re.compile(r"NOT[ _]?PROVIDED|NON? ?REF|NONE|N/?A|[-0. ]*", re.IGNORECASE)
 _TEXT_CHARACTERS = 300
 _LONGEST = timedelta(days=365_000)
 
@@ -77,8 +79,9 @@ class Reader:
         if text := results.get("claim"):
             facts.append(_claim(_parsed(text), row.number, time, payload, is_selected="selected" in results))
         if "message" in results and (text := results.get("bookings")):
-            bookings = enumerate(_parsed(text), 1)
-            facts += (_booking(element, row.number, at, time, self._direction) for at, element in bookings)
+            elements = enumerate(_parsed(text), 1)
+            bookings = [_booking(element, row.number, at, time, self._direction) for at, element in elements]
+            facts += with_batch_positions(bookings)
         return facts
 
     def as_result(self, payload: bytes) -> str | None:
@@ -223,6 +226,11 @@ def _accounts(element: Element, name: str) -> tuple[str, ...]:
     return tuple(re.sub("[^0-9A-Z]", "", text.upper()) for text in _texts(element, name) if re.search("[0-9]", text))
 
 
+def _bank_reference(element: Element, name: str) -> str:
+    text = _first(element, name)
+    return "" if _PLACEHOLDER.fullmatch(text) else text
+
+
 def _claim(element: Element, document: int, time: datetime, payload: bytes, *, is_selected: bool) -> Claim:
     """An invoice with a negative amount that refers to an earlier invoice is a credit note."""
     number = _first(element, "number")
@@ -248,13 +256,10 @@ def _claim(element: Element, document: int, time: datetime, payload: bytes, *, i
     )
 
 
-def _money(element: Element) -> tuple[Money, ...]:
-    """The first amount in each currency."""
-    amounts: dict[str, Decimal] = {}
-    for child in element.findall("sum"):
-        if (amount := _amount((child.text or "").strip())) is not None and amount >= 0:
-            amounts.setdefault(child.get("unit", "").strip(), amount)
-    return tuple(Money(amount, currency) for currency, amount in amounts.items())
+def _money(element: Element) -> list[Money]:
+    """The distinct amounts, in their order."""
+    stated = ((_amount((child.text or "").strip()), child.get("unit", "").strip()) for child in element.findall("sum"))
+    return list(dict.fromkeys(Money(amount, unit) for amount, unit in stated if amount is not None and amount >= 0))
 
 
 def _remittance_of(element: Element) -> Remittance:
@@ -271,20 +276,25 @@ def _booking(element: Element, document: int, position: int, time: datetime, dir
     elif direction == "incoming":
         payee_accounts = tuple(dict.fromkeys(payee_accounts + own_accounts))
     parts = tuple(Part(money, _remittance_of(part)) for part in element.findall("part") for money in _money(part)[:1])
+    stated = _money(element)
+    firsts: dict[str, Money] = {}
+    for money in stated:
+        firsts.setdefault(money.currency, money)
     return Booking(
         document,
         position,
         time,
-        amounts=_money(element),
+        amounts=tuple(firsts.values()),
+        other_amounts=tuple(money for money in stated if money != firsts[money.currency]),
         remittance=_remittance_of(element),
         parts=parts,
         has_remittance=bool(_first(element, "has_text")),
         is_return=is_return,
         day=day_of(_first(element, "day")),
         account=next(iter(own_accounts), ""),
-        entry_reference=_first(element, "entry_reference"),
+        entry_reference=_bank_reference(element, "entry_reference"),
         entry_amount=_amount(_first(element, "entry_amount")),
-        reference=_first(element, "reference"),
+        reference=_bank_reference(element, "reference"),
         payer_id=_first(element, "payer_id"),
         payee_accounts=payee_accounts,
         text=short(" ".join(_texts(element, "shown")), _TEXT_CHARACTERS),

@@ -28,6 +28,7 @@ __all__ = [
     "heads",
     "is_unchanged",
     "is_unread",
+    "is_unread_sample",
     "newest_document",
     "newest_published",
     "number_of",
@@ -187,3 +188,9 @@ def is_unread(stream: str) -> sa.ColumnElement[bool]:
     reads = (_ledger.invoice_stream == stream) | (_ledger.bank_stream == stream)
     reads |= _ledger.direction.is_not(None) & (_ledger.invoice_stream.is_(None) | _ledger.bank_stream.is_(None))
     return sa.exists().where(reads, _ledger.last_document < _document.number)
+
+
+def is_unread_sample() -> sa.ColumnElement[bool]:
+    """Whether a sample has yet to be read by a ledger that includes it."""
+    is_included = (_included.subscription == _ledger.subscription) & (_included.sample == _sample.number)
+    return sa.exists().where(is_included, _ledger.last_sample < _included.sample, _ledger.last_document != STOPPED)

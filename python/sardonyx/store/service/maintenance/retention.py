@@ -108,7 +108,8 @@ def delete_old(
     if not is_resumed and not stop.is_set():
         for stream, before in _cutoffs(_streams(store, _sample.stream), limits.cutoff):
             is_expired = (_sample.stream == stream) & (_sample.received_at < before)
-            batches.delete_all(_sample.number, is_expired & ~entries.is_needed(_sample.number, now))
+            is_needed = heads.is_unread_sample() | entries.is_needed(_sample.number, now)
+            batches.delete_all(_sample.number, is_expired & ~is_needed)
         if any(days is not None for days in keep_days.values()):
             stored = [stream for stream in {*streams, *keep_days} if not is_of_notices(stream)]
             detached = Detached(batches, limits, owed, stored, stop)
