@@ -75,7 +75,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         pages.load_titles([*messages, *(invoice for found in settled for invoice, _ in found.payments)])
         text, left_out = lines(as_text(payload))
         suppressed = account.suppressed(number)
-        named = [each.subscription_id or "" for each in (*story.notifications, *story.dead_letters)]
+        named = [notification.subscription_id for notification in story.notifications]
+        named += [letter.subscription_id or "" for letter in story.dead_letters]
         return pages(
             request,
             "document.html",

@@ -190,7 +190,7 @@ def _digest(request: Request, form: FormData) -> str:
         if isinstance(value, str):
             digest.update(repr((name, value)).encode())
         else:
-            content = hashlib.file_digest(value.file, "sha256").digest()  # type: ignore[arg-type]
+            content = hashlib.file_digest(value.file, "sha256").digest()  # type: ignore[call-overload]
             value.file.seek(0)
             digest.update(repr((name, value.filename, content)).encode())
     return digest.hexdigest()[:32]

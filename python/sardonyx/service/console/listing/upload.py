@@ -49,7 +49,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         limit = account.settings.broker.limits.document_bytes
         stream = str(values["stream"]).strip()
         is_read = activity.has_reader(account, stream if stream and is_storable(stream) else None)
-        defaults = {
+        defaults: dict[str, object] = {
             "report": None,
             "error": None,
             "mode": None,
@@ -91,8 +91,16 @@ def router(service: Service, pages: Pages) -> APIRouter:
             problem = problem_of(failure)
             status, error = problem.status_code, problem.detail
         keep_days = account.stages.publishing.population.keep_days
-        values = {"report": uploading.report, "error": error, "stream": stream, "mode": mode, "keep_days": keep_days}
-        values |= {"questions": questions, "chosen": chosen, "is_finished": error is None and not questions}
+        values: dict[str, object] = {
+            "report": uploading.report,
+            "error": error,
+            "stream": stream,
+            "mode": mode,
+            "keep_days": keep_days,
+            "questions": questions,
+            "chosen": chosen,
+            "is_finished": error is None and not questions,
+        }
         return await asyncio.to_thread(page, account, request, status, **values)
 
     @routes.post("/remove-samples")
