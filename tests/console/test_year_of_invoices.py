@@ -116,7 +116,7 @@ def test_a_year_with_a_pause_and_two_kills(size, tmp_path):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("size", [SMALL, FULL], ids=["small", "full"])
+@pytest.mark.parametrize("size", [(200, 100), FULL], ids=["small", "full"])  # the first half must outlast the window
 def test_a_year_that_the_last_release_has_begun(size, tmp_path):
     """Its reports are not repeated, and the invoices that it has wrongly taken for paid are reported once."""
     year = Year(*size)

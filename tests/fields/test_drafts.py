@@ -192,6 +192,11 @@ def test_versions_stay_apart(content: str, around: str) -> None:
     assert [[*row_of(document, outline_of(*documents)).values()] for document in documents] == [["2.1"], ["2.10"]]
 
 
+def test_a_version_of_iso_20022_is_a_string_before_any_sample_shows_a_second_place() -> None:
+    draft = outline_of("<r><Vrsn>1.1</Vrsn></r>")
+    assert [[*row_of(f"<r><Vrsn>{text}</Vrsn></r>", draft).values()] for text in ("1.1", "1.10")] == [["1.1"], ["1.10"]]
+
+
 @pytest.mark.parametrize(
     ("name", "texts", "message"),
     [

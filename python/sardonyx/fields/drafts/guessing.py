@@ -29,7 +29,7 @@ _ISO_TIME = re.compile(
 _MAIL_TIME = re.compile(r"[A-Z][a-z]{2}, [0-9]{1,2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{5,8} (?:[+-][0-9]{4}|GMT|UTC?|Z)")
 _CODE = re.compile(
     r"(?:^|_)(?:id|uid|identifier|code|cd|number|nb|no|nr|ref|reference|key|zip|zone|postcode|postalcode|zipcode|phone"
-    r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|release|revision|format|name)$|(?<!con)version$"
+    r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|release|revision|vrsn|format|name)$|(?<!con)version$"
 )
 """Names of codes. Their samples may happen to lack a leading zero or a letter."""
 _FRACTIONAL = re.compile(r"(?:^|_)(?:amount|amt|price|cost|fee|balance|discount|percent|rate)$")

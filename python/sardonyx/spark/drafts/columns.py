@@ -48,7 +48,7 @@ def infer_fields(
     """Draft typed fields for the documents in a column, for `field_reader` or a `Matcher`.
 
         read_invoice = field_reader(infer_fields(df, "xml"))
-        invoices = df.select("id", read_invoice("xml").alias("x")).select("id", "x.fields.*", "x.error")
+        invoices = df.select(read_invoice("xml").alias("x")).select("x.fields.*", "x.error")
 
     `payload` is a column of strings or binary values, as for a `FieldReader`. `xsd`, `names`, `null_values` and
     `all_strings` are as for `sardonyx.read_tables`. `save_fields` is a new local file for the draft, which every
