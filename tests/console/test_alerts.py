@@ -57,6 +57,7 @@ def shown(user, name):
             0
         ]
     fields |= {"once": "on"} if re.search(r'name="once"[^>]* checked', page) else {}
+    del fields["form_ticket"]  # each page has a new one
     return {field: html.unescape(value) for field, value in fields.items()}
 
 

@@ -9,6 +9,7 @@ from sardonyx._core import is_json
 
 __all__ = [
     "BEFORE_DECLARATION",
+    "DECLARATION_START",
     "PLAIN_UTF8",
     "XML_START",
     "DeclaredEncoding",
@@ -20,19 +21,19 @@ __all__ = [
     "without_former_encoding",
 ]
 
-_START = r"<\?xml\s"
-_ENCODING = re.compile(rf"""\ufeff?{_START}[^<>]*?(\s*encoding\s*=\s*["']([^"'<>\0]*)["'])""", re.IGNORECASE)
-_WHOLE = rf"{_START}[^<>]*\?>"
+DECLARATION_START = r"<\?xml\s"
+_ENCODING = re.compile(rf"""\ufeff?{DECLARATION_START}[^<>]*?(\s*encoding\s*=\s*["']([^"'<>\0]*)["'])""", re.IGNORECASE)
+_WHOLE = rf"{DECLARATION_START}[^<>]*\?>"
 _LEADING, _IN_BYTES = re.compile(rf"\A\ufeff?\s*{_WHOLE}"), re.compile(_WHOLE.encode())
 _DECLARATION = 200
 """Characters in which an XML declaration ends."""
-BEFORE_DECLARATION = re.compile(rf"(?:\s|\xef\xbb\xbf)*+(?={_START})".encode())
+BEFORE_DECLARATION = re.compile(rf"(?:\s|\xef\xbb\xbf)*+(?={DECLARATION_START})".encode())
 """White space and byte order marks that a declaration follows."""
 PLAIN_UTF8 = re.compile(
     rb"""[ \t\r\n]*<[A-Za-z_!]|<\?xml +version=["']1\.0["'] *(?:\?>|standalone=|encoding=["'](?i:utf-8)["'])"""
 )
 """The usual starts of a text whose bytes in UTF-8 are read as the same document."""
-XML_START = re.compile(rf"(?:\xef\xbb\xbf)?(?:{_WHOLE})?(?=\s*<)(?!\s*{_START}|<\0)".encode())
+XML_START = re.compile(rf"(?:\xef\xbb\xbf)?(?:{_WHOLE})?(?=\s*<)(?!\s*{DECLARATION_START}|<\0)".encode())
 """The optional byte order mark and declaration before the first markup, in an encoding that extends ASCII."""
 
 

@@ -19,6 +19,7 @@ from random import Random
 from sardonyx import Broker, Document
 
 THREADS = 10
+FEWEST_CALLS = 3
 STALLED_S = 8.0
 """Within these seconds every call has to end, also on a busy machine."""
 DOCUMENT = "<r><a k='10'>x</a><b>1</b><b>2</b></r>"
@@ -107,8 +108,8 @@ class Member:
         self.replace()
 
     def run(self) -> None:
-        """Do something until the time is over."""
-        while time.monotonic() < self.crowd.end:
+        """Do something until the time is over. On a busy machine, go on until each call has been made often enough."""
+        while time.monotonic() < self.crowd.end or any(self.crowd.calls[name] < FEWEST_CALLS for name in CALLS):
             self.doing, self.since = self.random.choice(CALLS), time.monotonic()
             try:
                 getattr(self, self.doing)()

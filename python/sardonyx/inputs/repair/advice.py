@@ -10,6 +10,7 @@ import re
 from html.entities import html5
 
 from sardonyx.inputs.concatenated import is_concatenated
+from sardonyx.inputs.encoding import DECLARATION_START
 from sardonyx.inputs.schema_registry import has_prefix, without_prefix
 from sardonyx.setting_values import LimitValues
 lazy from sardonyx.inputs.repair.document import remaining_fault
@@ -82,4 +83,6 @@ def _unknown_entity(text: str) -> str | None:
 def _has_inner_declaration(text: str) -> bool:
     """Whether an XML declaration follows other markup. A repair removes only the white space before a declaration."""
     start = text.find("<")
-    return any(found[1] and found.start() > start for found in re.finditer(rf"(?s)(<\?xml\s)|{SECTION}", text))
+    return any(
+        found[1] and found.start() > start for found in re.finditer(rf"(?s)({DECLARATION_START})|{SECTION}", text)
+    )

@@ -15,6 +15,7 @@ from sardonyx.model import Document, Hit, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import marked
+from sardonyx.service.console.times import own_times
 from sardonyx.service.delivery.passages import hits_in, passage, passage_of_hits, search_for, spans
 from sardonyx.service.delivery.text import cut, plain, readable
 from sardonyx.settings import BrokerSettings
@@ -51,7 +52,7 @@ def previews(
             with suppress(DocumentError):
                 title, shown = _title_and_passage(account.profile(each.stream), stored.payload, terms, hits)
         title = cut(plain(title or each.document_id), _CHARACTERS)
-        yield Preview(each, marked(title, [terms]), marked(shown, [terms]))
+        yield Preview(each, marked(title, [terms]), marked(own_times(shown), [terms]))
 
 
 def _title_and_passage(
