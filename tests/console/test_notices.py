@@ -7,8 +7,10 @@ from tests.service.conftest import listening, make
 
 
 def test_a_fault_leads_from_the_overview_to_an_address(browser, mailbox, tmp_path):  # noqa: F811
-    service = make(tmp_path, channels={"mail": {"url": mailbox.url()}})
-    reporter = service.stages.publishing.conditions.about("https://example.org/" + "long" * 20, "news")
+    (folder := tmp_path / ("long" * 20)).mkdir()
+    streams = {"news": {"sources": [{"folder": str(folder)}]}}
+    service = make(tmp_path, channels={"mail": {"url": mailbox.url()}}, streams=streams)
+    reporter = service.stages.publishing.conditions.about(str(folder), "news")
     reporter.event("source-loss", "all 10 entries <b>changed</b> between two polls")
 
     def look(base):
