@@ -2,6 +2,7 @@
 
 import json
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
@@ -19,7 +20,6 @@ from tests.console.books import STREAMS, UNPAID, books
 from tests.console.forms import Form
 from tests.console.ledger import entry, invoice, returned, statement, transaction
 from tests.console.settling import CAMT, UBL
-from tests.releases.test_service import FIXTURES
 from tests.service.channels.alerts import until
 from tests.service.channels.conftest import mailbox
 from tests.service.documents.conftest import exported, names, upload
@@ -317,7 +317,8 @@ def test_a_former_join_hands_over_its_open_invoices_after_retention(books, site,
     books.pay("R-0")
     books.wait(2 * DAY)
     tidy(books)
-    (former, *_) = json.loads((FIXTURES / "30c70b4" / "balances" / "expected.json").read_text())["rules"]
+    recorded = Path(__file__).parents[1] / "releases" / "fixtures" / "30c70b4" / "balances" / "expected.json"
+    (former, *_) = json.loads(recorded.read_text(encoding="utf-8"))["rules"]
     with monkeypatch.context() as patch:
         patch.setattr(LedgerKeeper, "_replace_joins", lambda self: None)
         books.user.subscribe(

@@ -147,7 +147,7 @@ def test_an_alert_whose_deadlines_wait_says_so(site, tmp_path):
     (folder := tmp_path / "in").mkdir()
     user = site.start(streams={"bank": {"sources": [{"folder": folder, "every_seconds": 1}]}})
     user.subscribe("late", "shop/bill->a NOT FOLLOWED BY{a = b, 1 h} bank/paid->b", language="xscl")
-    user.subscribe("other", "/bill")
+    user.subscribe("other", "/bill", stream="shop")
     shutil.rmtree(folder)
     folder.write_text("not a folder")
     until(lambda: texts(user, "/", "//td[2]") == ["!waiting for a source", "✓active"])
