@@ -15,7 +15,7 @@ import pytest
 
 from tests.console.orders import texts
 from tests.console.year import FIRST_DAY, Year
-from tests.console.year_runs import morning_of, run, serving
+from tests.console.year_runs import morning_of, notifications, run, serving
 from tests.service.documents.conftest import exported, pages
 from tests.support.release_build import LAST_RELEASE, built
 
@@ -29,15 +29,6 @@ _LABELS = {"overdue": "reported", "waiting": "no payment yet"}
 def run_apart(folder, environment=None, **arguments):
     command = [sys.executable, "-m", "tests.console.year_runs", str(folder), json.dumps(arguments)]
     return subprocess.run(command, cwd=Path(__file__).parents[2], env=environment, check=False).returncode
-
-
-def notifications(user):
-    found = []
-    while page := user.get(
-        f"/v1/notifications?limit=1000&subscription_id=unpaid&after={found[-1]['number'] if found else 0}"
-    ):
-        found += page
-    return found
 
 
 def as_reports(found):
@@ -122,13 +113,13 @@ def test_a_year_that_the_last_release_has_begun(size, tmp_path):
     year = Year(*size)
     upgraded = year.last_day // 2
     environment = os.environ | {"PYTHONPATH": str(built(LAST_RELEASE))}
-    assert run_apart(tmp_path, environment, size=size, days=(0, upgraded)) == 0
+    assert run_apart(tmp_path, environment, size=size, days=(0, upgraded), lists_reports=True) == 0
     (tmp_path / "mails.jsonl").unlink()
     with serving(tmp_path, morning_of(upgraded)) as session:
         former = notifications(session.operator)
         assert [row["subscription_id"] for row in session.operator.get("/v1/subscriptions")] == ["unpaid"]
     debts = {name: debt for debt in year.debts for _, name, _ in debt.versions}
-    inherited = {debts[row["document_id"]].name for row in former}
+    inherited = {debts[name].name for name in json.loads((tmp_path / "reported.json").read_text(encoding="utf-8"))}
     run(tmp_path, size, (upgraded, year.last_day + 1))
     reports = check(tmp_path, year, year.last_day, range(upgraded, year.last_day + 1), inherited, len(former))
     assert inherited

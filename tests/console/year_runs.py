@@ -61,6 +61,15 @@ def run_day(session, year, day, actions=()):
     session.wait_for_mail()
 
 
+def notifications(user):
+    found = []
+    while page := user.get(
+        f"/v1/notifications?limit=1000&subscription_id=unpaid&after={found[-1]['number'] if found else 0}"
+    ):
+        found += page
+    return found
+
+
 def _die_after(function):
     def call(*arguments):
         function(*arguments)
@@ -69,12 +78,14 @@ def _die_after(function):
     return call
 
 
-def run(folder, size, days, actions=(), kill=""):
+def run(folder, size, days, actions=(), kill="", *, lists_reports=False):
     """Run the days from the first of `days` to before the second. `actions` has days with `pause` or `resume`.
 
     With `kill`, the process dies inside its first transaction that is `reading` documents or `reporting` invoices.
+    With `lists_reports`, the ids of the reported invoices go to a file, since the last release deletes old alarms.
     """
     year = Year(*size)
+    reported = set()
     with serving(folder, morning_of(days[0])) as session:
         if kill == "reading":
             from sardonyx.store.service.ledgers import entries  # the last release has no ledgers
@@ -84,6 +95,9 @@ def run(folder, size, days, actions=(), kill=""):
             PublishTransaction.advance = _die_after(PublishTransaction.advance)
         for day in range(*days):
             run_day(session, year, day, [action for on, action in actions if on == day])
+            if lists_reports and (days[1] - 1 - day) % 20 == 0:
+                reported.update(row["document_id"] for row in notifications(session.operator))
+                (folder / "reported.json").write_text(json.dumps(sorted(reported)), encoding="utf-8")
 
 
 if __name__ == "__main__":
