@@ -97,7 +97,7 @@ def distinct(bookings: Iterable[Booking]) -> list[Booked]:
     most: dict[Hashable, int] = {}
     for (content, _), count in Counter((_content(booking), booking.document) for booking in reported).items():
         most[content] = max(count, most.get(content, 0))
-    found = []
+    found: list[Booked] = []
     for content, group in _grouped(kept, _content).items():
         by_reference = _grouped(group, lambda booking: bool(booking.reference or booking.entry_reference))
         identified = by_reference.get(True, [])
