@@ -34,7 +34,8 @@ class KeyReader:
     """Reads a document's own number, which is the last part of its id, and its date. Thread-safe."""
 
     def __init__(self, profile: Profile) -> None:
-        self._profile, self._index = profile, profile._reader(("id", "time")).index
+        self._profile = profile
+        self._index = profile._reader(("id", "time")).index
 
     def read(self, payloads: Sequence[bytes]) -> list[tuple[str | None, int | None]]:
         """The number of each document and the ordinal of its date, also from an envelope with one document.

@@ -57,7 +57,7 @@ def left_out(account: Account, known: StoredSubscription) -> LeftOut:
 
 
 def include(account: Account, subscription_id: str) -> None:
-    """Let a running join count what it has `left_out`, as if it had done so from its start.
+    """Let a running join count its `left_out` documents, as if it had done so from its start.
 
     Its open deadlines stay, and nothing is reported again. It blocks. Raises `UnknownSubscriptionError`,
     `SubscriptionError`, and `InvalidFieldError` if the subscription is not running.

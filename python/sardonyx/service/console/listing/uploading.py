@@ -166,7 +166,8 @@ class Uploading:
                 self.report.count(row.stream, number, is_known=is_known)
 
     def _sample(self, file_name: str, document: Document) -> samples.Sample:
-        stream, payload = document.stream or "", bytes(as_bytes(document.payload))
+        stream = document.stream or ""
+        payload = bytes(as_bytes(document.payload))
         name = self._as_id(document.document_id if has_stated_id(document) else file_name)
         search_key, day = self._account.stages.document_index.keys_of(stream, payload)
         return samples.Sample(stream, content_id(payload), name, search_key, day, payload)
@@ -185,7 +186,9 @@ class Uploading:
             if result.refused is not None:
                 self.report.refused.append((name, result.refused))
             else:
-                stream, number, has_matched = result.stream or "", result.number or 0, bool(result.subscriptions)
+                stream = result.stream or ""
+                number = result.number or 0
+                has_matched = bool(result.subscriptions)
                 self.report.count(stream, number, is_known=result.is_duplicate, has_matched=has_matched)
                 if position in revisions and not result.is_duplicate:
                     self.report.revised.append((name, number))
@@ -198,8 +201,10 @@ class Uploading:
         A file with a known name and content is a duplicate. In a stream without events, a copy under another name gets
         the id of its original, so that it is a duplicate too.
         """
-        stages, lookup = self._account.stages, Lookup(self._account.store)
-        unnamed, keys = dict[int, tuple[Document, int]](), []
+        stages = self._account.stages
+        lookup = Lookup(self._account.store)
+        unnamed = dict[int, tuple[Document, int]]()
+        keys = []
         for position, (name, document) in enumerate(named):
             digest, stream = content_id(document.payload or b""), document.stream or ""
             is_hashed = bool(name) and document.document_id == digest

@@ -231,7 +231,7 @@ class _Books:
             transfers += self._unspent_for(self._spend(transfers.pop(0)), only_uncovered=True)
 
     def _spend(self, transfer: _Transfer) -> list[_Account]:
-        """Spend what is left of a transfer, and return the debts that have received money."""
+        """Spend the remainder of a transfer, and return the debts that have received money."""
         settled: list[_Account] = []
         debts = self._next_debts(transfer) if transfer.left else {}
         while debts and transfer.left >= sum(account.needed for account in set(debts.values())):

@@ -88,7 +88,7 @@ def left_out(ledger: Ledger) -> tuple[bool, Sequence[int]]:
 
 
 def include(ledger: Ledger) -> None:
-    """Let a rule count what it has `left_out`."""
+    """Let a rule count the documents and samples that it has `left_out`."""
     account = ledger.account
     number = ledger.saved.number
     _, samples = left_out(ledger)

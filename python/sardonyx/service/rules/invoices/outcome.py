@@ -107,7 +107,7 @@ class Balance:
 
     @property
     def sentence(self) -> str:
-        """What is owed and why, for people."""
+        """The amount owed and its reason, as a text for people."""
         if self.owed is None:
             return "Its amount cannot be read, so no payment can settle it."
 

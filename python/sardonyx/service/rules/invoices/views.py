@@ -34,7 +34,7 @@ class InvoiceState(NamedTuple):
 
 
 class PaidInvoices(NamedTuple):
-    """What a bank message has paid for one rule."""
+    """The invoices of one rule that a bank message has paid."""
 
     alert: StoredSubscription
     payments: list[tuple[StoredDocument, Payment]]

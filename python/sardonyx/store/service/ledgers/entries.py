@@ -156,7 +156,7 @@ def abandoned(connection: sa.Connection, subscription: int, after: int, limit: i
 
 
 def stored_documents(connection: sa.Connection, documents: set[int]) -> set[int]:
-    """Those of some documents and samples that are still stored."""
+    """The given documents and samples that are still stored."""
     queries = (sa.select(number).where(number.in_(_KEYS)) for number in _NUMBERS)
     return {number for query in queries for (number,) in select_among(connection, query, documents)}
 
