@@ -73,7 +73,8 @@ NEW_COLUMNS = {
     "notification": 2,
     "source": 3,
     "store": 2,
-    "subscription": 8,
+    "subscription": 9,
+    "unregistered": 1,
 }
 NEW_DEFAULTS = {"endpoint": [False, False], "store": [ANY]}
 """The values of the new columns that follow the empty columns: a released endpoint gets neither reader links nor

@@ -97,6 +97,8 @@ def test_a_header_leads_into_no_other_stream(
     admin.send(topic, [("last", "<order/>")], headers={"stream": "shop"})
     with reading(tmp_path, admin.cluster, topic=topic, obey_stream_header=obeys) as (service, _):
         until(lambda: ("shop", "last") in stored(service), "the last record")
+        if obeys is None:
+            until(service.dead_letters, "the dead letter, which is stored after the documents of its batch")
         assert [stream for stream, _ in stored(service)] == streams
         letters = [(each.stream, "obey_stream_header" in each.message) for each in service.dead_letters()]
         assert letters == ([("shop", True)] if obeys is None else [])
