@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.encoding import DECLARATION_START
 from sardonyx.setting_values import LimitValues
 
 __all__ = ["is_concatenated", "may_be_concatenated"]
@@ -19,8 +20,9 @@ _ROOT_NAME = re.compile(
     re.DOTALL | re.VERBOSE,
 )
 _EPILOG = re.compile(rb"(?> %b )*+" % _MISC, re.DOTALL | re.VERBOSE)
-_SECTION_OR_TAG = rb"""<(?: (?P<declaration>\?xml\s) | !--.*?(?:-->|\Z) | !\[CDATA\[.*?(?:]]>|\Z) | \?.*?(?:\?>|\Z)
-    | (?P<slash>/?) %b (?=[\s/>]) [^<>]*+> )"""
+_SECTION_OR_TAG = rf"""(?P<declaration>{DECLARATION_START})
+    | <(?: !--.*?(?:-->|\Z) | !\[CDATA\[.*?(?:]]>|\Z) | \?.*?(?:\?>|\Z)
+    | (?P<slash>/?) %b (?=[\s/>]) [^<>]*+> )""".encode()
 _RUN_BYTES = 64 * 1024
 
 

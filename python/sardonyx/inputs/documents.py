@@ -97,7 +97,7 @@ class FileReader:
 
     Then a file that would be read whole is split if it holds several documents."""
     splits_late: bool = False
-    """Whether the caller looks for several documents in a file after a failed parse, to save a scan of each file."""
+    """Whether the caller uses `split_failed`, which saves a scan of each file for several documents."""
     needs_all_values: bool = False
     """Whether values outside the records are a dead letter, if `record` selects all children of the root."""
     is_whole: Callable[[Stream], bool] | None = None
@@ -123,6 +123,24 @@ class FileReader:
     def keeps_payloads(self) -> bool:
         """Whether a plain document is read as it is: there is no `record`, `extract` or DTD."""
         return self.record is None and self.extract is None and self.entities is None
+
+    @property
+    def can_split_late(self) -> bool:
+        """Whether `splits_late` may be set. Not with repairs, which a second parse of a batch would count again."""
+        return self.needs_records and self.keeps_payloads and not self.limits.repair
+
+    def split_failed(
+        self, files: Iterable[tuple[int, Document | DeadLetter]], on_skip: Callable[[str], None]
+    ) -> dict[int, Iterable[Document | DeadLetter | Dump]]:
+        """For the numbered files whose parse has failed: the documents of each file that holds several."""
+        reader = replace(self, record="*", is_whole=None)
+        return {
+            number: reader.document_runs(file.payload, file.document_id or "", file.stream, on_skip)
+            for number, file in files
+            if isinstance(file, Document)
+            and isinstance(file.payload, bytes)
+            and is_concatenated(file.payload, self.limits)
+        }
 
     def documents(
         self, source: Source, name: str, stream: str | None = None, on_skip: Callable[[str], None] | None = None

@@ -11,13 +11,12 @@ from contextlib import closing
 from typing import IO, Any, cast
 
 from sardonyx.errors import SettingsError
-from sardonyx.inputs.concatenated import is_concatenated
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.file_batches import Batch, batches, read_ahead
 from sardonyx.inputs.files import Paths, Run, Warn, find_files, has_pipes, path_list, read_runs, without_repeats
 from sardonyx.inputs.rows import holds_many
 from sardonyx.inputs.streams import Stream, chunks
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter
 
 __all__ = ["GivenSource", "Paths", "Source", "path_list"]
 
@@ -73,22 +72,14 @@ class Source:
         return any(holds_many(name, reader) for name in self.names if isinstance(name, str))
 
     def can_split_late(self, reader: FileReader) -> bool:
-        """Whether a pass may set `splits_late`: the documents are files as they were stored, and no rows of tables.
-
-        Not with repairs, which a second parse of a batch would count again.
-        """
+        """Whether a pass may set `splits_late`: the documents are files as they were stored, and no rows of tables."""
         has_files = bool(self.names) or self._content is not None
-        return has_files and reader.keeps_payloads and not (reader.limits.repair or self.has_own_ids(reader))
+        return has_files and reader.can_split_late and not self.has_own_ids(reader)
 
     def split_late(self, batch: Batch, failed_rows: Iterable[int], reader: FileReader, *, warns: bool) -> list[Batch]:
         """The batch again, with the failed files split if they hold several documents. Empty if no file does."""
-        split: dict[int, Iterable[Run]] = {}
         warn = self.warn if warns else lambda _message: None
-        for row in failed_rows:
-            file = batch[row]
-            content = file.payload if isinstance(file, Document) else None
-            if isinstance(content, bytes) and is_concatenated(content, reader.limits):
-                split[row] = reader.document_runs(content, file.document_id or "", None, warn)
+        split = reader.split_failed(((row, batch[row]) for row in failed_rows), warn)
         if not split:
             return []
         return list(batches(run for row in range(len(batch)) for run in split.get(row) or [batch[row]]))

@@ -8,8 +8,13 @@ import json
 import pickle
 import random
 import shutil
+from collections import Counter
 from contextlib import nullcontext
 from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -20,11 +25,13 @@ from pyarrow import fs
 pytest.importorskip("pyspark")
 from sardonyx import Fields, Limits, Subscription, read_tables
 from sardonyx.errors import SettingsError
+from sardonyx.inputs import concatenated
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.rows import DocumentColumns
 from sardonyx.notification_ids import FileIds, NotificationIds
 from sardonyx.spark import prepare, read
 from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.schemas import FILE_PATH
 from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.sources.listing import find_splits, located
 from sardonyx.spark.sources.locations import FileNames
@@ -34,7 +41,10 @@ from sardonyx.spark.sources.records import _of_payloads
 from sardonyx.spark.sources.storage import ArrowStorage, LocalStorage
 from sardonyx.spark.tasks.flat_rows import FlatRows
 from sardonyx.spark.tasks.read import ReadTask
+from sardonyx.spark.tasks.results import TableTask
 from sardonyx.spark.worker import IndexReference
+from sardonyx.tables.converter import Converter
+from sardonyx.tables.layouts import OneTable
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox, write_table
 
 LOCAL, ARROW = LocalStorage(), ArrowStorage(fs.LocalFileSystem())
@@ -351,3 +361,39 @@ def test_an_unreadable_file_is_no_sign_of_a_wrong_stream(tmp_path, caplog):
     (row,) = rows_of(task, planned(task, tmp_path))
     assert row["error"] is not None
     assert "has the stream" not in caplog.text
+
+
+def _tables_of(task, splits):
+    fields = task.work.match.fields
+    converter = Converter(fields, OneTable(fields, None), task.work.reader, datetime.now(UTC))
+    work = partial(TableTask(converter, SimpleNamespace(add=len)), counts=Counter())
+    parts = FileSource(task.source, has_paths=True).run(work, iter(splits))
+    return [row | {"error": name == "dead_letters" or None} for name, rows in parts for row in rows.to_pylist()]
+
+
+def _rows_with_paths(task, splits):
+    work = replace(task.work, layout=FlatRows(task.work.match.fields, None, False, "error", True))
+    return [row for rows in FileSource(task.source, has_paths=True).run(work, iter(splits)) for row in rows.to_pylist()]
+
+
+@each_storage
+@pytest.mark.parametrize("run", [_rows_with_paths, _tables_of], ids=["read", "pipeline"])
+def test_only_files_whose_parse_fails_are_scanned_for_several_documents(tmp_path, monkeypatch, storage, run):
+    texts = {f"{n:03}.xml": f"<a n='{n}'/>" for n in range(100)}
+    texts |= {"007.xml": "<a n='7'/><a n='107'/>", "050.xml": "<a n='50'/><a n='150'/>", "060.xml": "<a n='60'>"}
+    for name, text in texts.items():
+        (tmp_path / name).write_text(text)
+    (tmp_path / "b.xml.gz").write_bytes(gzip.compress(b"<a n='200'/><a n='201'/>"))
+    pq.write_table(pa.table({"document_id": ["row"], "payload": [texts["007.xml"]]}), tmp_path / "c.parquet")
+    scanned = set()
+    monkeypatch.setattr(concatenated, "may_be_concatenated", lambda content: not scanned.add(content))
+    monkeypatch.delattr("sardonyx.inputs.small_files.may_be_concatenated")
+    task = read_task(storage, {"n": ("/a/@n", "int")})
+    rows = run(task, [Split(str(path), path.name) for path in sorted(tmp_path.iterdir())])
+    assert {row["document_id"] for row in rows if row["error"]} == {"060.xml", "row"}
+    found = sorted((row["n"], row["document_id"], Path(row[FILE_PATH]).name) for row in rows if not row["error"])
+    whole = [(n, f"{n:03}.xml") for n in range(100) if n not in (7, 50, 60)]
+    split = [(7, "007.xml@0"), (107, "007.xml@10"), (50, "050.xml@0"), (150, "050.xml@11")]
+    split += [(200, "b.xml.gz@0"), (201, "b.xml.gz@12")]
+    assert found == sorted((n, name, name.partition("@")[0]) for n, name in whole + split)
+    assert len(scanned) == 4

@@ -84,7 +84,7 @@ def _heads(files: ListedFiles, splits: Sequence[Split]) -> list[str] | list[byte
 
 
 def _sample(files: ListedFiles, size: SampleSize) -> Sample:
-    files = replace(files, source=replace(files.source, has_paths=False, growth=1))
+    files = replace(files, source=replace(files.source, has_paths=False, growth=1, splits_late=False))
     splits = files.splits()
     file_bytes = sum(split.size for split in splits)
     with _without_warnings():

@@ -9,7 +9,7 @@ from __future__ import annotations
 import io
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, repeat
 from typing import Literal, NamedTuple
@@ -22,7 +22,7 @@ from sardonyx.inputs.file_batches import escaped, row_count
 from sardonyx.inputs.files import Run
 from sardonyx.spark.sources.chunks import chunk_rows, reassembled
 from sardonyx.spark.sources.frames import SplitFunction, map_in_workers, over_splits, size_hint
-from sardonyx.spark.sources.reader import Split, SplitReader
+from sardonyx.spark.sources.reader import Split, SplitReader, WholeFiles
 from sardonyx.spark.sources.storage import without_scheme
 from sardonyx.system.growing import wait_for_writer
 
@@ -40,6 +40,8 @@ class TaskInput(NamedTuple):
     """If they are needed, the path of each document's file. Reading a run appends its paths."""
     now_us: int | None = None
     """In a stream's plan, the time of the micro-batch, which a replay keeps."""
+    whole_files: WholeFiles | None = None
+    """The files that may yet turn out to hold several documents; see `TaskBatches`."""
 
     def take_paths(self, count: int) -> pa.Array:
         """Remove the paths of the next documents."""
@@ -73,6 +75,8 @@ class FileSource:
     """Takes documents out of their envelopes."""
     growth: int = 1
     """The assumed ratio of the result's size to that of the files, by which Spark chooses joins."""
+    splits_late: bool = True
+    """Whether the work parses each document, and can then split a concatenated file."""
 
     def map(self, listing: DataFrame, work: Work, schema: StructType) -> DataFrame:
         """The rows that `work` makes of the documents of each task."""
@@ -118,15 +122,22 @@ class FileSource:
         if (first := next(splits, None)) is None:
             return
         splits, paths = chain([first], splits), list[str]() if self.has_paths else None
-        runs = self.unwrap(self.reader.runs(splits)) if paths is None else self._runs_by_file(splits, paths)
+        read: Callable[[Iterable[Split]], Iterator[Run]] = self.reader.runs
+        whole_files = None
+        if self.splits_late and self.unwrap is iter and self.reader.reader.can_split_late:
+            whole_files = WholeFiles(replace(self.reader.reader, splits_late=True), set())
+            read = partial(replace(self.reader, reader=whole_files.reader).runs, whole_files=whole_files.names)
+        runs = self.unwrap(read(splits)) if paths is None else self._runs_by_file(read, splits, paths)
         now_us = None
         if first.listing is not None and "now_us" in first.listing.schema.names:
             now_us = first.listing["now_us"][0].as_py()
-        yield from work(TaskInput(runs, paths, now_us))
+        yield from work(TaskInput(runs, paths, now_us, whole_files))
 
-    def _runs_by_file(self, splits: Iterable[Split], paths: list[str]) -> Iterator[Run]:
+    def _runs_by_file(
+        self, read: Callable[[Iterable[Split]], Iterator[Run]], splits: Iterable[Split], paths: list[str]
+    ) -> Iterator[Run]:
         for split in splits:
-            for run in self.unwrap(self.reader.runs([split])):
+            for run in self.unwrap(read([split])):
                 paths.extend(repeat(escaped(split.path), row_count(run)))
                 yield run
 

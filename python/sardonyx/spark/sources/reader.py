@@ -26,7 +26,7 @@ from sardonyx.inputs.streams import unreadable
 from sardonyx.spark.sources.storage import REQUEST_BYTES, LocalStorage, Storage, Version, without_scheme
 from sardonyx.system.growing import wait_for_writer
 
-__all__ = ["REPLACED", "OnOpen", "Split", "SplitReader"]
+__all__ = ["REPLACED", "OnOpen", "Split", "SplitReader", "WholeFiles"]
 
 type OnOpen = Callable[[str, tuple[int, int] | None], None]
 """Gets the path of each file, and after waiting for its writer, its `st_mtime` in milliseconds and `st_ctime_ns`."""
@@ -62,6 +62,13 @@ class Split(NamedTuple):
     """Whether the stream has taken a file of this name before, so that this one is a dead letter."""
 
 
+class WholeFiles(NamedTuple):
+    """The files that a task has read without a scan for several documents. The rows of tables are not among them."""
+
+    reader: FileReader
+    names: set[str]
+
+
 @dataclass(frozen=True, slots=True)
 class SplitReader:
     """Reads splits as `sardonyx convert` reads files. Thread-safe and picklable.
@@ -87,10 +94,11 @@ class SplitReader:
         """Whether the documents are in the rows of the file."""
         return self.columns is not None and rows.holds_many(split.name, None if self.columns.are_named else self.reader)
 
-    def runs(self, splits: Iterable[Split]) -> Iterator[Run]:
-        """The documents of the splits, in their order."""
+    def runs(self, splits: Iterable[Split], whole_files: set[str] | None = None) -> Iterator[Run]:
+        """The documents of the splits, in their order. `whole_files` collects the ids of the files read whole."""
         most_bytes = min(_SMALL_FILE_BYTES, self.reader.limits.document_bytes)
-        small_files = SmallFiles(self.stream, most_bytes, splits=self.reader.needs_records)
+        scans = self.reader.needs_records and not self.reader.splits_late
+        small_files = SmallFiles(self.stream, most_bytes, splits=scans)
         are_plain = isinstance(self.storage, LocalStorage) and self.reader.keeps_payloads
         for split in splits:
             self._begin(split)
@@ -98,8 +106,14 @@ class SplitReader:
             may_be_small = is_plain and split.size <= _SMALL_FILE_BYTES
             if not (may_be_small and small_files.add(split.name, without_scheme(split.path), split.size)):
                 yield from small_files.take()
-                yield from (self._named(split.name, part) for part in self._read(split))
-            elif small_files.is_full:
+                for part in self._read(split):
+                    if whole_files is not None and isinstance(part, Item) and part.record is None:
+                        whole_files.add(split.name + part.member)
+                    yield self._named(split.name, part)
+                continue
+            if whole_files is not None:
+                whole_files.add(split.name)
+            if small_files.is_full:
                 yield from small_files.take()
         yield from small_files.take()
 

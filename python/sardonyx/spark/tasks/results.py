@@ -14,7 +14,6 @@ from pyspark import Accumulator, TaskContext
 
 from sardonyx.broker import QuietBroker
 from sardonyx.fields import FieldTally
-from sardonyx.inputs.file_batches import Batch, batches
 from sardonyx.inputs.files import Run
 from sardonyx.inputs.rows import Rows
 from sardonyx.model import DeadLetter
@@ -25,6 +24,7 @@ from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.task import ColumnTask
 from sardonyx.spark.schemas import FILE_PATH, JOINED, arrow_type
 from sardonyx.spark.sources.files import TaskInput
+from sardonyx.spark.tasks.batches import TaskBatch, TaskBatches
 from sardonyx.spark.tasks.flat_rows import FlatRows
 from sardonyx.spark.tasks.matching import matched
 from sardonyx.spark.worker import structs
@@ -76,28 +76,32 @@ class TableTask:
         limits, tally = self.converter.reader.limits, FieldTally(self.converter.fields)
         broker = QuietBroker(BrokerSettings(limits=limits, threads=1))
         broker._repairer.logs = False
-        for batch, paths in _with_paths(batches(_decompressed(documents.runs, limits)), documents):
-            for report, tables, _features in self.converter.convert([batch], broker):
-                tally.add(report.fields, report.errors, report.field_errors)
-                counts.update(documents=report.documents, dead_letters=len(report.errors))
-                counts.update(field_errors=len(report.field_errors or ()))
-                for name, rows in tables:
-                    counts["rows"] += 0 if name == DEAD_LETTERS else len(rows)
-                    files = None if paths is None else paths.take(pc.index_in(rows["document_id"], batch.ids()))
-                    yield name, rows if files is None else rows.append_column(FILE_PATH, files)
+        batches = TaskBatches(documents._replace(runs=_decompressed(documents.runs, limits)), self.converter.fields)
+        for given in _with_distinct_ids(batches):
+            batch, paths = given
+            ((report, tables, _features),) = self.converter.convert([batch], broker)
+            if split := batches.split(given, report.errors["document"].to_pylist()):
+                batches.insert(given, {row: split.get(row) or [batch[row]] for row in range(len(batch))})
+                continue
+            tally.add(report.fields, report.errors, report.field_errors)
+            counts.update(documents=report.documents, dead_letters=len(report.errors))
+            counts.update(field_errors=len(report.field_errors or ()))
+            for name, rows in tables:
+                counts["rows"] += 0 if name == DEAD_LETTERS else len(rows)
+                files = None if paths is None else paths.take(pc.index_in(rows["document_id"], batch.ids()))
+                yield name, rows if files is None else rows.append_column(FILE_PATH, files)
         context = TaskContext.get()
         self.findings.add([(context and context.partitionId(), Findings(broker._repairer.tally, tally))])
 
 
-def _with_paths(given: Iterable[Batch], documents: TaskInput) -> Iterator[tuple[Batch, pa.Array | None]]:
-    """Batches with the paths of their documents. Rows find their paths by id, so files with equal ids are parted."""
-    for batch in given:
-        paths = None if documents.paths is None else documents.take_paths(len(batch))
-        if paths is None or len(batch.ids().unique()) == len(batch):
-            yield batch, paths
+def _with_distinct_ids(batches: Iterable[TaskBatch]) -> Iterator[TaskBatch]:
+    """Rows find their paths by id, so files with equal ids are parted."""
+    for batch in batches:
+        if batch.paths is None or len(batch.documents.ids().unique()) == len(batch.documents):
+            yield batch
         else:
-            for start, end in pairwise([0, *pc.run_end_encode(paths).run_ends.to_pylist()]):
-                yield batch.slice(start, end - start), paths[start:end]
+            for start, end in pairwise([0, *pc.run_end_encode(batch.paths).run_ends.to_pylist()]):
+                yield batch.slice(start, end - start)
 
 
 def runs_of(documents: Iterable[pa.RecordBatch], paths: list[str] | None = None) -> Iterator[Run]:
