@@ -44,6 +44,11 @@ def own(text, amount, ref=""):
     return transaction(text, more=f"{references}<Amt Ccy='EUR'>{amount}</Amt>")
 
 
+def page(*transactions, total=100, kind="053"):
+    """A message with some transactions of one batch."""
+    return bank(entry(*transactions, amount=total, ref="77"), kind=kind)
+
+
 A = bill("A-1")
 B = bill("B-1")
 RENT = [bill(f"M-{month}", reference="Flat 7", issued=f"2026-0{month}-01") for month in (3, 1, 2)]
@@ -95,6 +100,26 @@ CASES = {
         [A, bank(LUMP), bank(MIXED_BATCH, kind="054"), bank(MIXED_BATCH)], {"A-1": "70 partly_paid"}),
     "a batch on two pages": (
         [A, *(bank(entry(own("A-1", 10 + at), own("A-1", 40 - at), amount=100, ref="77")) for at in (0, 1))], {}),
+    "equal amounts on two pages": (
+        [A, B, *(page(own(name, 50), own(f"{name} rest", 50), total=200) for name in ("A-1", "B-1"))], {}),
+    "one transaction on each page": ([A, B, page(own("A-1", 100), total=200), page(own("B-1", 100), total=200)], {}),
+    "one transaction on the last page": (
+        [A, B, page(own("A-1", 50), own("B-1", 100), total=200), page(own("A-1 rest", 50), total=200)], {}),
+    "pages that differ only in the bank's references": ([A, page(own("A-1", 50, "1")), page(own("A-1", 50, "2"))], {}),
+    "a page that comes twice": ([A, *[page(own("A-1", 25), own("B-1", 25))] * 2], {"A-1": "75 partly_paid"}),
+    "a page with other texts in another kind of message": (
+        [A, page(own("A-1", 50)), page(own("Invoice A-1", 50), kind="054")], {"A-1": "50 partly_paid"}),
+    "pages that overlap": (
+        [A, *(page(*(own(f"A-1 part {at}", 20) for at in ats), total=80) for ats in ((1, 2, 3), (3, 4), (2, 3)))],
+        {"A-1": "20 partly_paid"}),
+    "pages, their sum and the batch without texts": (
+        [A, B, page(total=200), page(own("", 100), own("", 100), total=200),
+         *(page(own(name, 100), total=200, kind="054") for name in ("A-1", "B-1"))], {}),
+    "fees make no page of a transaction": (
+        [A, *(page(own(text, 50), total=51) for text in ("A-1", "Invoice A-1"))], {"A-1": "50 partly_paid"}),
+    "fees make no page of a batch": (
+        [A, *(page(own(text, 20), own("B-1", 70), total=91) for text in ("A-1", "Invoice A-1"))],
+        {"A-1": "80 partly_paid"}),
     "overlapping statements": ([A, bank(HALF), bank(HALF)], {"A-1": "50 partly_paid"}),
     "equal bookings in one message": ([A, bank(HALF), bank(HALF, HALF)], {}),
     "equal bookings in two messages": (

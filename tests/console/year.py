@@ -266,6 +266,20 @@ class Year:
         parts = [part(amount, number=debt.number) for debt, amount in zip(debts, amounts, strict=True)]
         self._transfer(day, sum(amounts), in_parts(*parts, account=debts[0].account))
 
+    def case_a_batch_on_several_pages(self):
+        """All transactions have one amount, and the last page has only one."""
+        debts = [self._bill(amount=Decimal(300)) for _ in range(3)]
+        day = self._day + self._soon()
+        self._bookings += 1
+        details = []
+        for debt in debts:
+            debt.payments.append((day, debt.amount))
+            details.append(transaction(self._typed(debt), account=debt.account, more="<Amt Ccy='EUR'>300.00</Amt>"))
+        for number, listed in enumerate((details[:2], details[2:])):
+            name = f"page-{self._bookings}-{number}"
+            booked = entry(*listed, amount="900.00", day=date_of(day), ref=f"B{self._bookings}")
+            self.documents[day].append(("camt", name, statement(name, booked, kind="054")))
+
     def case_rent(self):
         """Each transfer has only the shared reference. The second comes late, and the third never."""
         reference = f"FLAT-{len(self.debts)}"

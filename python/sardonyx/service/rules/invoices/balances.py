@@ -286,13 +286,13 @@ class _Books:
             if payment.all_amounts & back.all_amounts
         )
         names = {name for remittance in back.remittances for name in self._mentioned.get(remittance, ())}
-        named = {account for money in _amounts(back) for account in self._named(back, names, money.currency)}
+        named = {account for money in back.totals for account in self._named(back, names, money.currency)}
         all_names = sorted({name for account in named for name in account.debt.names})
         differences = {}
         for payment in {payment for name in all_names for payment in self._payments[name]} & self._standing.keys():
             transfers = self._standing[payment]
             if any(named & self._named(payment, transfer.names, transfer.currency) for transfer in transfers):
-                pairs = [(a, b) for a in _amounts(payment) for b in _amounts(back) if a.currency == b.currency]
+                pairs = [(a, b) for a in payment.totals for b in back.totals if a.currency == b.currency]
                 if close := [abs(paid.amount - came.amount) for paid, came in pairs if 2 * came.amount >= paid.amount]:
                     differences[payment] = min(close)
         same_ids = list(same_id)
@@ -308,14 +308,6 @@ def _first_to_pay(sharing: Sequence[_Account], booking: Booking) -> _Account:
         return sharing[0]
     seen = (account for account in sharing if not account.debt.may_have_unseen_payments)
     return next((account for account in seen if account.debt.start <= booking.time), sharing[0])
-
-
-def _amounts(booking: Booking) -> Sequence[Money]:
-    """In a batch, a transaction may state amounts only in its parts."""
-    totals = defaultdict[str, Decimal](Decimal)
-    for part in booking.parts:
-        totals[part.money.currency] += part.money.amount
-    return booking.amounts or [Money(amount, currency) for currency, amount in totals.items()]
 
 
 def _give(transfer: _Transfer, account: _Account, wanted: Decimal) -> None:

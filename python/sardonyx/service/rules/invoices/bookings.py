@@ -22,6 +22,8 @@ class Booked(NamedTuple):
     booking: Booking
     places: tuple[Place, ...]
     """For each message that reports it, the place of this booking or of an equal booking. They are sorted."""
+    message: int
+    """The document of `booking`. The pages of a batch count as one message, and have the number of one page."""
 
 
 def _entry_identity(booking: Booking) -> Hashable | None:
@@ -35,10 +37,16 @@ def _amount(booking: Booking) -> Decimal:
     return booking.amounts[0].amount if booking.amounts else sum((it.money.amount for it in booking.parts), Decimal())
 
 
-def _identity_in_entry(booking: Booking) -> Hashable | None:
-    """The transactions of a batch differ in their amounts, and those with equal amounts are counted."""
-    identity = _entry_identity(booking)
-    return (identity, _amount(booking)) if booking.batch_position else identity
+def _amount_in_entry(booking: Booking) -> Decimal:
+    """The amount in the currency of its entry; 0 if the bank does not state it."""
+    return next((money.amount for money in booking.totals if money.currency == booking.entry_currency), Decimal())
+
+
+def _identity_in_batch(booking: Booking) -> Hashable | None:
+    """Transactions of a batch with equal amounts are counted. None if a booking stands for its whole entry."""
+    if booking.batch_position or booking.listed_amount is not None:
+        return _entry_identity(booking), _amount(booking)
+    return None
 
 
 def _transaction_identity(booking: Booking) -> Hashable | None:
@@ -56,14 +64,19 @@ def _content(booking: Booking) -> Hashable:
 
 
 def with_batch_positions(bookings: Sequence[Booking]) -> list[Booking]:
-    """The bookings of one message, each with its `batch_position`."""
+    """The bookings of one message, each with its `batch_position` and `listed_amount`."""
     sizes = Counter(map(_entry_identity, bookings))
+    sums = defaultdict[Hashable, Decimal](Decimal)
+    for booking in bookings:
+        sums[_entry_identity(booking)] += _amount_in_entry(booking)
     positions = Counter[Hashable]()
     found = []
     for booking in bookings:
         if (identity := _entry_identity(booking)) is not None and sizes[identity] > 1:
             positions[identity] += 1
-        found.append(replace(booking, batch_position=positions[identity]))
+        is_partial = identity is not None and sums[identity] < (booking.entry_amount or 0)
+        listed_amount = sums[identity] if is_partial else None
+        found.append(replace(booking, batch_position=positions[identity], listed_amount=listed_amount))
     return found
 
 
@@ -73,8 +86,8 @@ def identities(booking: Booking) -> list[Hashable]:
     Only the first transaction of a batch has the identity of its entry. Otherwise one standing order would link the
     invoices of all batches.
     """
-    entry = _entry_identity(booking) if booking.batch_position == 1 else None
-    found = (entry, _identity_in_entry(booking), _transaction_identity(booking), _content(booking))
+    entry = _entry_identity(booking) if booking.batch_position <= 1 else None
+    found = (entry, _identity_in_batch(booking), _transaction_identity(booking), _content(booking))
     return [identity for identity in found if identity is not None]
 
 
@@ -87,11 +100,16 @@ def distinct(bookings: Iterable[Booking]) -> list[Booked]:
     reported = sorted(bookings, key=lambda booking: (booking.document, booking.position))
     batches = {_entry_identity(booking) for booking in reported if booking.batch_position}
     kept = [
-        Booked(booking, ((booking.document, booking.position),))
+        Booked(booking, ((booking.document, booking.position),), booking.document)
         for booking in reported
-        if booking.batch_position or _entry_identity(booking) not in batches
+        if _entry_identity(booking) not in batches or _identity_in_batch(booking) is not None
     ]
-    for identity_of in (_identity_in_entry, _transaction_identity):
+
+    def identity_in_entry(booking: Booking) -> Hashable | None:
+        entry = _entry_identity(booking)
+        return _identity_in_batch(booking) if entry in batches else entry
+
+    for identity_of in (identity_in_entry, _transaction_identity):
         groups = _grouped(kept, identity_of)
         kept = [*groups.pop(None, ()), *(booked for group in groups.values() for booked in _most_detailed(group))]
     most: dict[Hashable, int] = {}
@@ -103,7 +121,7 @@ def distinct(bookings: Iterable[Booking]) -> list[Booked]:
         identified = by_reference.get(True, [])
         others = by_reference.get(False, [])
         unidentified = _most_detailed(others) if others else []
-        found += (_merged([booked], [booked, *unidentified[:1]])[0] for booked in identified)
+        found += (_merged(booked, unidentified[:1]) for booked in identified)
         found += unidentified[: max(most[content] - len(identified), 0)]
     return found
 
@@ -117,15 +135,65 @@ def _grouped(bookings: Iterable[Booked], key: Callable[[Booking], Hashable]) -> 
 
 def _most_detailed(group: Sequence[Booked]) -> list[Booked]:
     """The transactions of the message that says the most about them."""
-    by_message = _grouped(group, lambda booking: booking.document)
-    return list(group) if len(by_message) == 1 else _merged(max(by_message.values(), key=_detail), group)
+    by_message = defaultdict[int, list[Booked]](list)
+    for booked in group:
+        by_message[booked.message].append(booked)
+    if len(by_message) == 1:
+        return list(group)
+    *lesser, best = sorted(_with_joined_pages(by_message.values()), key=_detail)
+    repeats = [booked for message in lesser for booked in message]
+    repeats = [_merged(booked, repeats) for booked in repeats[:1]]
+    return [_merged(booked, repeats) for booked in best]
 
 
-def _merged(kept: Sequence[Booked], group: Sequence[Booked]) -> list[Booked]:
-    """Some bookings of a group, with the first time and all messages of that group."""
+def _with_joined_pages(messages: Iterable[list[Booked]]) -> list[list[Booked]]:
+    """Make one message of the pages of a batch. Messages that together exceed their entry are no such pages."""
+    found = []
+    batches: dict[Hashable, _Pages] = {}
+    for message in sorted(messages, key=_detail, reverse=True):
+        first = message[0].booking
+        if first.listed_amount is None:
+            found.append(message)
+        elif (key := (_entry_identity(first), first.message_kind)) not in batches:
+            batches[key] = _Pages(message)
+        elif not batches[key].add(message):
+            found.append(message)
+    return [*found, *(pages.transactions() for pages in batches.values())]
+
+
+class _Pages:
+    """The pages of one batch in one kind of message. They may overlap, or arrive twice."""
+
+    def __init__(self, first: Sequence[Booked]) -> None:
+        self._message = first[0].message
+        self._unlisted = first[0].booking.entry_amount or Decimal()
+        self._equals: dict[Hashable, list[Booked]] = {}
+        self.add(first)
+
+    def add(self, page: Sequence[Booked]) -> bool:
+        """Add the transactions of a page, if the entry has room for them."""
+        equals = _grouped(page, lambda booking: (booking.reference, _content(booking)))
+        repeated = [booked for key, group in equals.items() for booked in group[: len(self._equals.get(key, ()))]]
+        added = (page[0].booking.listed_amount or 0) - sum(_amount_in_entry(booked.booking) for booked in repeated)
+        if added > self._unlisted and len(repeated) < len(page):
+            return False
+        self._unlisted -= added if len(repeated) < len(page) else 0
+        for key, group in equals.items():
+            fewer, more = sorted((group, self._equals.get(key, [])), key=len)
+            self._equals[key] = [_merged(booked, fewer[:1]) for booked in more]
+        return True
+
+    def transactions(self) -> list[Booked]:
+        """Equal transactions count as often as they occur on the page that has the most."""
+        return [booked._replace(message=self._message) for group in self._equals.values() for booked in group]
+
+
+def _merged(kept: Booked, repeats: Sequence[Booked]) -> Booked:
+    """A booking with the first time and all messages of its repeats."""
+    group = (kept, *repeats)
     time = min(booked.booking.time for booked in group)
     places = tuple(dict(sorted(place for booked in group for place in booked.places)).items())
-    return [Booked(replace(booked.booking, time=time), places) for booked in kept]
+    return Booked(replace(kept.booking, time=time), places, kept.message)
 
 
 def _detail(message: Sequence[Booked]) -> tuple[int, ...]:
@@ -135,5 +203,5 @@ def _detail(message: Sequence[Booked]) -> tuple[int, ...]:
         sum(booking.has_remittance for booking in bookings),
         sum(len(booking.parts) + bool(booking.payee_accounts) + bool(booking.payer_id) for booking in bookings),
         sum(len(booking.text) for booking in bookings),
-        -bookings[0].document,
+        -message[0].message,
     )

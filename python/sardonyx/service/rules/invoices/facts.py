@@ -5,6 +5,8 @@ Ledgers store these records as JSON, so a new field needs a default.
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
 from decimal import Decimal
@@ -99,6 +101,14 @@ class Booking:
     entry_reference: str = ""
     """The bank's reference of the entry, which may hold several transactions."""
     entry_amount: Decimal | None = None
+    entry_currency: str = ""
+    listed_amount: Decimal | None = None
+    """The sum of the entry's transactions in this message, if that is less than `entry_amount`.
+
+    The message may then be one of several pages of a batch, or the entry includes fees.
+    """
+    message_kind: str = ""
+    """The name of the element that holds the entry. The pages of a batch are of one kind."""
     batch_position: int = 0
     """Its place among the bookings with its `entry_reference`, from 1; 0 if its message has no other such booking."""
     reference: str = ""
@@ -116,8 +126,16 @@ class Booking:
         return {*self.amounts, *self.other_amounts}
 
     @property
+    def totals(self) -> Sequence[Money]:
+        """Its `amounts`, or else the sums of its parts. In a batch, a transaction may state no other amounts."""
+        sums = defaultdict[str, Decimal](Decimal)
+        for part in self.parts:
+            sums[part.money.currency] += part.money.amount
+        return self.amounts or [Money(amount, currency) for currency, amount in sums.items()]
+
+    @property
     def remittances(self) -> list[Remittance]:
-        """Its own texts, and those of its parts."""
+        """The texts outside its parts, and the texts of each part."""
         return [self.remittance, *(part.remittance for part in self.parts)]
 
 
