@@ -14,10 +14,11 @@ def _element(name, content):
 
 def invoice(
     number, amount="100.00", currency="EUR", *, reference="", accounts=(), supplier="Paper Mill", syntax="ubl",
-    issued="", due="", corrects="",
+    issued="", due="", corrects=None,
 ):  # fmt: skip
-    """`issued` and `due` are days. With `corrects`, it is a credit note for the invoice with that number."""
-    number, reference, corrects = escape(number), escape(reference), escape(corrects)
+    """`issued` and `due` are days. With `corrects`, it is a credit note for the invoice with that number, if any."""
+    is_credit_note = corrects is not None
+    number, reference, corrects = escape(number), escape(reference), escape(corrects or "")
     if syntax == "cii":
         issued, due = (day and _CII_DAY.format(str(day).replace("-", "")) for day in (issued, due))
         means = "".join(
@@ -28,7 +29,7 @@ def invoice(
         return (
             f"<r:CrossIndustryInvoice xmlns:r='{_CII}CrossIndustryInvoice:100' "
             f"xmlns='{_CII}ReusableAggregateBusinessInformationEntity:100'>"
-            f"<r:ExchangedDocument><ID>{number}</ID>{corrects and '<TypeCode>381</TypeCode>'}"
+            f"<r:ExchangedDocument><ID>{number}</ID>{'<TypeCode>381</TypeCode>' * is_credit_note}"
             f"{_element('IssueDateTime', issued)}</r:ExchangedDocument><r:SupplyChainTradeTransaction>"
             f"<ApplicableHeaderTradeAgreement><SellerTradeParty><Name>{supplier}</Name></SellerTradeParty>"
             "</ApplicableHeaderTradeAgreement><ApplicableHeaderTradeSettlement>"
@@ -42,7 +43,7 @@ def invoice(
         )
     means = [f"<a:PayeeFinancialAccount><ID>{account}</ID></a:PayeeFinancialAccount>" for account in accounts]
     means += [f"<PaymentID>{reference}</PaymentID>"] * bool(reference)
-    root = "CreditNote" if corrects else "Invoice"
+    root = "CreditNote" if is_credit_note else "Invoice"
     return (
         f"<i:{root} xmlns:i='{_UBL}{root}-2' xmlns:a='{_UBL}CommonAggregateComponents-2' "
         f"xmlns='{_UBL}CommonBasicComponents-2'><ID>{number}</ID>"

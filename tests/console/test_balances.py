@@ -51,6 +51,7 @@ def page(*transactions, total=100, kind="053"):
 
 A = bill("A-1")
 B = bill("B-1")
+LOOSE = credit("C-1", 40, "")
 RENT = [bill(f"M-{month}", reference="Flat 7", issued=f"2026-0{month}-01") for month in (3, 1, 2)]
 HALF = paid("A-1", 50)
 IDENTIFIED_HALF = paid("A-1", 50, ref="77")
@@ -82,6 +83,28 @@ CASES = {
     "a credit note of another supplier": ([A, credit("C-1", 100, "A-1", supplier="Tin")], {"A-1": "100 no_payment"}),
     "a credit note in another currency": ([A, credit("C-1", 100, "A-1", currency="USD")], {"A-1": "100 no_payment"}),
     "a credit note for another invoice": ([A, B, credit("C-1", 150, "B-1")], {"A-1": "100 no_payment"}),
+
+    "a loose credit note": ([A, LOOSE], {"A-1": "60 no_payment"}),
+    "a loose credit note in both syntaxes": ([A, LOOSE, credit("C-1", 40, "", syntax="cii")], {"A-1": "60 no_payment"}),
+    "a loose negative invoice": ([A, bill("C-1", -100)], {}),
+    "a correction to a negative amount": ([A, B, bill("A-1", -40, 1)], {"B-1": "100 no_payment"}),
+    "a loose credit note that is corrected": (
+        [A, B, LOOSE, credit("C-1", 40, "B-1", day=1)], {"A-1": "100 no_payment", "B-1": "60 no_payment"}),
+    "a loose credit note for one of two": ([A, B, LOOSE], {"A-1": "100 no_payment C-1", "B-1": "100 no_payment C-1"}),
+    "the other of these is paid": ([A, B, LOOSE, bank(paid("A-1"))], {"B-1": "60 no_payment"}),
+    "one of these is paid less the note": ([A, B, LOOSE, bank(paid("A-1", 60))], {"B-1": "100 no_payment"}),
+    "both are paid less the note": (
+        [A, B, LOOSE, bank(paid("A-1", 60), paid("B-1", 60))],
+        {"A-1": "40 partly_paid C-1", "B-1": "40 partly_paid C-1"}),
+    "a loose credit note that is too large": ([A, credit("C-1", 150, "")], {"A-1": "100 no_payment C-1"}),
+    "a loose credit note before the invoice": ([LOOSE, bill("A-1", day=90)], {"A-1": "100 no_payment C-1"}),
+    "that note is set off": ([LOOSE, bill("A-1", day=90), bank(paid("A-1", 60), arrives=91)], {}),
+    "a loose credit note of years ago": ([LOOSE, bill("A-1", day=400)], {"A-1": "100 no_payment"}),
+    "a loose credit note that a transfer has set off": (
+        [A, B, LOOSE, bank(entry(in_parts(part(100, number="A-1"), part(40, kind="CdtNoteAmt")), amount=60))],
+        {"B-1": "100 no_payment C-1"}),
+    "loose credit notes of another supplier and currency": (
+        [A, credit("C-1", 40, "", supplier="Tin"), credit("C-2", 40, "", currency="USD")], {"A-1": "100 no_payment"}),
 
     "a booking in three kinds of message": (
         [A, *(bank(IDENTIFIED_HALF, kind=kind) for kind in ("052", "053", "054"))], {"A-1": "50 partly_paid"}),
@@ -195,6 +218,7 @@ WITH_DISCOUNT = {
     "the discount on the balance": ([A, credit("C-1", 50, "A-1"), bank(paid("A-1", 49))], {}),
     "the discount on the credited part": ([A, credit("C-1", 50, "A-1"), bank(paid("A-1", 48))],
         {"A-1": "2 partly_paid"}),
+    "the discount beside a loose credit note": ([A, B, LOOSE, bank(paid("A-1", 59))], {"B-1": "100 no_payment"}),
     "the discount on two": ([A, B, bank(paid("A-1, B-1", 196))], {}),
     "a discount that is not taken": ([*RENT, bank(paid("Flat 7", 200))], {"M-3": "100 no_payment"}),
 }  # fmt: skip
@@ -203,6 +227,7 @@ WITH_DISCOUNT = {
 def open_in(balances):
     return {
         balance.number: f"{balance.owed and f'{balance.owed.normalize():f}'} {balance.reason}"
+        + "".join(f" {note.number}" for note in balance.unassigned)
         for balance in balances
         if balance.is_open
     }

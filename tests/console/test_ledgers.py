@@ -77,6 +77,27 @@ def test_the_mail_the_api_the_page_and_the_export_say_what_is_owed(books, mailbo
     assert 'class="hint"' not in page
 
 
+def test_a_credit_note_without_a_reference_reduces_the_only_open_invoice_or_is_named_in_the_reports(books):
+    def messages():
+        return {row["document_id"]: row["unpaid"]["message"] for row in books.user.get("/v1/notifications")}
+
+    books.start()
+    books.save()
+    for name, details in (("R-1", {}), ("C-1", {"corrects": ""}), ("T-1", {"supplier": "Tin"})):
+        books.user.publish("ubl", name, invoice(name, **details))
+        books.wait()
+    assert books.states() == {"R-1": "cancelled", "T-1": "waiting", "": ""}
+    books.send("R-2")
+    books.wait(31)
+    unpaid = "No payment has come. 100.00 EUR is still owed."
+    doubtful = f"{unpaid} The supplier's credit note C-1 of 100.00 EUR names no invoice, and has not been subtracted."
+    assert messages() == {"R-1": doubtful, "R-2": doubtful, "T-1": unpaid}
+    books.user.publish("ubl", "C-2", invoice("C-2", "5.00", corrects=""))
+    assert "2 credit notes of the supplier, of 105.00 EUR in all" in books.user.get("/streams/ubl/documents/R-2")
+    books.pay("R-1")
+    assert books.states() == {"R-1": "paid", "R-2": "cancelled", "T-1": "overdue", "": ""}
+
+
 @on_both
 def test_a_return_after_the_deadline_is_reported_at_once_and_counted(books):
     books.start()

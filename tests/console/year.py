@@ -231,6 +231,18 @@ class Year:
         wrong = self._random.choice([{"supplier": _SUPPLIERS}, {"currency": "USD"}])
         self._credit(debt := self._bill(), self._soon(), debt.amount, **wrong)
 
+    def case_credit_notes_without_a_reference(self):
+        """Each supplier has no other documents. A note is subtracted once only one invoice can be meant."""
+        for count, paid in ((1, None), (2, None), (2, 40)):
+            self._supplier = _SUPPLIERS + 1 + len(self.debts)
+            first, *others = [self._bill(later=later) for later in range(count)]
+            day = self._day + 5
+            self._send(day, f"{first.name}c", f"C-{first.name}", Decimal(50), first.supplier, corrects="")
+            if paid:
+                self._pay(others[0], paid)
+            if paid or not others:
+                first.credits.append((others[0].day + paid if paid else day, Decimal(50)))
+
     def case_returns(self):
         for paid, again in ((self._soon(), None), (self._soon(), 25), (28, None), (28, 44), (36, None)):
             debt = self._bill()

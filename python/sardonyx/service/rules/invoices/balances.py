@@ -9,7 +9,7 @@ from datetime import date, datetime
 from decimal import Decimal
 
 from sardonyx.service.rules.invoices.bookings import Booked, distinct
-from sardonyx.service.rules.invoices.debts import Debt, Terms, debts_of
+from sardonyx.service.rules.invoices.debts import Credit, Debt, Terms, debts_of, loose_credits, may_reduce
 from sardonyx.service.rules.invoices.facts import Booking, Claim, Fact, Money, Name, Remittance, reaches
 from sardonyx.service.rules.invoices.mentions import mentions, plain_form
 from sardonyx.service.rules.invoices.outcome import Balance, Payment
@@ -23,10 +23,12 @@ _RETURN_DAYS = 10
 def settle(facts: Iterable[Fact], terms: Terms) -> list[Balance]:
     """The balance of each debt, oldest first. The order of the facts does not matter. Raises `LimitError`.
 
-    The bookings are applied by their days, and the payments of a day before its returns.
+    The bookings are applied by their days, and the payments of a day before its returns. Credit notes that refer to
+    no invoice come last, since the payments show which invoices they can be for.
     """
     facts = list(facts)
-    debts = debts_of((fact for fact in facts if isinstance(fact, Claim)), terms)
+    claims = [fact for fact in facts if isinstance(fact, Claim)]
+    debts = debts_of(claims, terms)
     bookings = distinct(fact for fact in facts if isinstance(fact, Booking))
     names = {name for debt in debts for name in debt.names}
     books = _Books(debts, mentions(names, (text for booked in bookings for text in booked.booking.remittances)))
@@ -35,6 +37,8 @@ def settle(facts: Iterable[Fact], terms: Terms) -> list[Balance]:
             books.take_back(booked)
         else:
             books.pay(booked)
+    for note in loose_credits(claims):
+        books.credit(note)
     return books.balances()
 
 
@@ -56,6 +60,7 @@ class _Account:
     paid: Decimal = Decimal()
     received: dict[_Transfer, Decimal] = field(default_factory=dict)
     returns: list[Payment] = field(default_factory=list)
+    unassigned: list[Credit] = field(default_factory=list)
 
     def __lt__(self, other: _Account) -> bool:
         return self.debt < other.debt
@@ -99,7 +104,10 @@ class _Books:
         self._accounts = [_Account(debt, debt.least) for debt in debts]
         self._mentioned = mentioned
         self._by_name = defaultdict[Name, list[_Account]](list)
+        self._by_supplier = defaultdict[str, list[_Account]](list)
         for account in self._accounts:
+            for supplier in account.debt.latest.suppliers:
+                self._by_supplier[supplier].append(account)
             for name in account.debt.names:
                 self._by_name[name].append(account)
         self._reached: dict[tuple[Name, str, tuple[str, ...]], list[_Account]] = {}
@@ -151,6 +159,22 @@ class _Books:
                 reopened.append(account)
         self._spend_all(self._unspent_for(reopened))
 
+    def credit(self, note: Claim) -> None:
+        """Subtract a credit note that refers to no invoice, or else list it on each open debt that it may be for."""
+        credit = Credit(note.document, note.number, abs(note.amount or Decimal()))
+        accounts = {account for supplier in note.suppliers for account in self._by_supplier[supplier]}
+        accounts = {account for account in accounts if may_reduce(note, account.debt.latest)}
+        still_open = [account for account in accounts if account.needed > 0 or account.debt.latest.amount is None]
+        bookings = (transfer.booked.booking for account in accounts for transfer in account.received)
+        may_be_spent = any(_sets_off(booking, note.currency) and _day(booking) >= note.day for booking in bookings)
+        if may_be_spent or (meant := _credited_debt(still_open, credit.amount, note.day)) is None:
+            for account in still_open:
+                account.unassigned.append(credit)
+            return
+        meant.debt.credits.append(credit)
+        meant.least = meant.debt.least
+        self._spend_all(self._unspent_for([meant]))
+
     def balances(self) -> list[Balance]:
         shared = defaultdict[_Account, list[Payment]](list)
         for transfer in dict.fromkeys(transfer for transfers in self._standing.values() for transfer in transfers):
@@ -176,6 +200,7 @@ class _Books:
             payments=tuple(Payment.of(transfer.booked, Money(amount, currency)) for transfer, amount in received),
             returns=tuple(account.returns),
             shared=tuple(shared),
+            unassigned=tuple(account.unassigned) if account.needed > 0 else (),
         )
 
     def _named(self, booking: Booking, names: Iterable[Name], currency: str) -> set[_Account]:
@@ -308,6 +333,24 @@ def _first_to_pay(sharing: Sequence[_Account], booking: Booking) -> _Account:
         return sharing[0]
     seen = (account for account in sharing if not account.debt.may_have_unseen_payments)
     return next((account for account in seen if account.debt.start <= booking.time), sharing[0])
+
+
+def _sets_off(booking: Booking, currency: str) -> bool:
+    """Whether a payment is smaller than the amounts that it states for its invoices."""
+    stated = sum(part.money.amount for part in booking.parts if part.money.currency == currency)
+    return any(money.currency == currency and money.amount < stated for money in booking.amounts)
+
+
+def _credited_debt(still_open: Sequence[_Account], amount: Decimal, issued: date) -> _Account | None:
+    """The only debt whose payments are short by a credit note's amount, or else the only debt from before the note."""
+
+    def is_short(account: _Account) -> bool:
+        rest = account.debt.balance - amount
+        return account.paid > 0 and account.debt.terms.discounted(rest) <= account.paid <= rest
+
+    earlier = [account for account in still_open if account.debt.versions[0].day <= issued]
+    candidates = list(filter(is_short, still_open)) or earlier
+    return candidates[0] if len(candidates) == 1 and amount <= candidates[0].debt.balance else None
 
 
 def _give(transfer: _Transfer, account: _Account, wanted: Decimal) -> None:

@@ -11,9 +11,10 @@ from typing import NamedTuple
 
 from sardonyx.service.rules.invoices.facts import Claim, Name
 
-__all__ = ["Credit", "Debt", "Terms", "debts_of", "numbers_with_suppliers"]
+__all__ = ["Credit", "Debt", "Terms", "debts_of", "loose_credits", "may_reduce", "numbers_with_suppliers"]
 
 _LAST_DUE = date(9000, 1, 1)
+_LOOSE_CREDIT_LASTS = timedelta(days=366)
 
 
 class Terms(NamedTuple):
@@ -28,6 +29,12 @@ class Terms(NamedTuple):
     """The time zone in which a due date ends."""
     unseen_before: datetime | None = None
     """Retention had deleted the bank messages before this time when the rule began."""
+
+    def discounted(self, amount: Decimal) -> Decimal:
+        """An amount less the discount, rounded down to cents, since payers round either way."""
+        if not self.discount:
+            return amount
+        return (amount * (100 - self.discount)).to_integral_value(ROUND_FLOOR).scaleb(-2)
 
 
 class Credit(NamedTuple):
@@ -84,10 +91,8 @@ class Debt:
 
     @property
     def least(self) -> Decimal:
-        """The balance less the discount, rounded down to cents, since payers round either way."""
-        if not self.terms.discount:
-            return self.balance
-        return (self.balance * (100 - self.terms.discount)).to_integral_value(ROUND_FLOOR).scaleb(-2)
+        """The balance less the discount."""
+        return self.terms.discounted(self.balance)
 
     @property
     def deadline(self) -> datetime:
@@ -105,7 +110,7 @@ def numbers_with_suppliers(claim: Claim, numbers: Iterable[str]) -> list[tuple[s
 
 def debts_of(claims: Iterable[Claim], terms: Terms) -> list[Debt]:
     """The debts, oldest first. A credit note reduces the oldest of the invoices that it refers to first."""
-    ordered = sorted(claims, key=lambda claim: (claim.issued or claim.time.date(), claim.time, claim.document))
+    ordered = _ordered(claims)
     debts = sorted(Debt(versions, terms) for versions in _versions([it for it in ordered if not it.is_credit_note]))
     by_key = {
         key: debt
@@ -120,6 +125,28 @@ def debts_of(claims: Iterable[Claim], terms: Terms) -> list[Debt]:
                 debt.credits.append(Credit(note.document, note.number, amount))
                 left -= amount
     return debts
+
+
+def loose_credits(claims: Iterable[Claim]) -> list[Claim]:
+    """The latest versions of the credit notes that refer to no invoice, oldest first.
+
+    An invoice with a negative amount is no credit note if it corrects an invoice with its number.
+    """
+    ordered = _ordered(claims)
+    notes = [versions[-1] for versions in _versions([claim for claim in ordered if claim.is_credit_note])]
+    invoices = _versions([claim for claim in ordered if not claim.is_credit_note])
+    notes += (versions[-1] for versions in invoices if all(version.is_loose_credit for version in versions))
+    return _ordered(note for note in notes if note.is_loose_credit)
+
+
+def may_reduce(note: Claim, invoice: Claim) -> bool:
+    """Whether a credit note that refers to no invoice can be meant for an invoice, or be set off against it."""
+    is_same_supplier = not set(note.suppliers).isdisjoint(invoice.suppliers)
+    return is_same_supplier and note.currency == invoice.currency and invoice.time - note.time <= _LOOSE_CREDIT_LASTS
+
+
+def _ordered(claims: Iterable[Claim]) -> list[Claim]:
+    return sorted(claims, key=lambda claim: (claim.day, claim.time, claim.document))
 
 
 def _versions(claims: Sequence[Claim]) -> list[list[Claim]]:

@@ -75,6 +75,16 @@ class Claim:
         """As `Booking.position`. A document has one claim."""
         return 0
 
+    @property
+    def day(self) -> date:
+        """The date of issue, or else the day of `time`."""
+        return self.issued or self.time.date()
+
+    @property
+    def is_loose_credit(self) -> bool:
+        """Whether it is a credit note, or an invoice with a negative amount, that refers to no invoice."""
+        return bool(self.amount) and not self.credited and (self.is_credit_note or (self.amount or 0) < 0)
+
 
 @dataclass(frozen=True, slots=True)
 class Booking:

@@ -154,9 +154,8 @@ class Ledger:
         stored = self._candidates(new, keys)
         facts = {entry.entry: fact_of(entry.fact) for entry in stored.values()} | new
         new_links = {(topic, entry) for entry, fact in new.items() for topic in links.own_topics(fact)}
-        new_links |= {
-            (topic, _entry_of(booking)) for booking, topic in links.naming_topics(facts.values(), new.values())
-        }
+        for topics_of in (links.naming_topics, links.supplier_topics):
+            new_links |= {(topic, _entry_of(fact)) for fact, topic in topics_of(facts.values(), new.values())}
 
         with self._store.reading() as connection:
             seeds = {entry for _, entry in new_links} - new.keys()
@@ -191,15 +190,16 @@ class Ledger:
         self.follow(head)
 
     def _candidates(self, new: Mapping[int, Fact], keys: Mapping[int, links.Keys]) -> dict[int, Entry]:
-        """The stored invoices that new bookings may name, and the recent bookings that may name new invoices."""
+        """The stored facts that new facts may be linked with. Only recent bookings can pay a new invoice."""
         claims = {entry: fact for entry, fact in new.items() if isinstance(fact, Claim)}
         for_claims = {key for entry in claims for key in keys[entry].sought}
-        for_bookings = {key for entry in new.keys() - claims.keys() for key in keys[entry].sought}
+        of_any_time = {key for entry in new.keys() - claims.keys() for key in keys[entry].sought}
+        of_any_time |= {key for entry in claims for key in keys[entry].sought_of_supplier}
         since_us = min((to_microseconds(claim.time) for claim in claims.values()), default=0)
         since_us -= self.terms.earlier // timedelta(microseconds=1)
         with self._store.reading() as connection:
             found = entries.with_keys(connection, self.saved.number, for_claims, since_us)
-            found |= entries.with_keys(connection, self.saved.number, for_bookings)
+            found |= entries.with_keys(connection, self.saved.number, of_any_time)
             return {entry.entry: entry for entry in entries.read(connection, self.saved.number, found)}
 
     def _states(self, balance: Balance, former: Mapping[int, State]) -> Iterator[State]:

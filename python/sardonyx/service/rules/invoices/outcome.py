@@ -16,6 +16,7 @@ from sardonyx.profiles.display import formatted
 from sardonyx.service.rules.invoices.bookings import Booked, Place
 from sardonyx.service.rules.invoices.debts import Credit
 from sardonyx.service.rules.invoices.facts import Money
+from sardonyx.service.summaries.wording import short
 from sardonyx.store.details import UnpaidReason
 
 __all__ = ["Balance", "Payment"]
@@ -78,6 +79,8 @@ class Balance:
     """The returns of other payments."""
     shared: tuple[Payment, ...] = ()
     """The transfers that name further open invoices, and do not cover them all."""
+    unassigned: tuple[Credit, ...] = ()
+    """The supplier's credit notes that refer to no invoice and reduce none, but may be for this open invoice."""
 
     @property
     def is_open(self) -> bool:
@@ -92,7 +95,7 @@ class Balance:
     @property
     def evidence(self) -> set[Place]:
         """The place of one fact in each document that it is made of."""
-        claims = (*self.documents, *(credit.document for credit in self.credits))
+        claims = (*self.documents, *(credit.document for credit in (*self.credits, *self.unassigned)))
         bookings = (*self.payments, *self.returns, *self.shared)
         return {(document, 0) for document in claims}.union(*(booking.places for booking in bookings))
 
@@ -128,7 +131,17 @@ class Balance:
             "but states no amount for each and does not cover them."
             for transfer in self.shared[-1:]
         )
-        return " ".join([*(sentences or ["No payment has come."]), f"{written(self.owed)} is still owed."])
+        sentences = [*(sentences or ["No payment has come."]), f"{written(self.owed)} is still owed."]
+        if self.unassigned:
+            total = written(sum(note.amount for note in self.unassigned))
+            sentences.append(
+                f"The supplier's credit note {short(self.unassigned[0].number)} of {total} names no invoice, "
+                "and has not been subtracted."
+                if len(self.unassigned) == 1
+                else f"{len(self.unassigned)} credit notes of the supplier, of {total} in all, name no invoice, "
+                "and have not been subtracted."
+            )
+        return " ".join(sentences)
 
     def json(self) -> str:
         """The stored form."""
