@@ -72,6 +72,55 @@ def test_save_appends_too():
     assert overdue(Broker.load("a.sdx")) == [1, 2]
 
 
+def restored_offsets():
+    return joining().restore_state(FILE)
+
+
+def test_offsets_are_saved_with_the_state():
+    broker = joining()
+    for number in range(3):
+        before = FILE.read_bytes() if number else b""
+        broker.publish(order(number))
+        broker.save_state(FILE, {"orders/0": number + 1})
+        assert FILE.read_bytes().startswith(before)
+        assert (restored_offsets(), waiting()) == ({"orders/0": number + 1}, list(range(number + 1)))
+    size = FILE.stat().st_size
+    broker.save_state(FILE, {"orders/0": 3})
+    assert FILE.stat().st_size == size
+    broker.save_state(FILE, {"orders/0": 9})  # the records in between have concerned no join
+    assert (restored_offsets(), waiting()) == ({"orders/0": 9}, [0, 1, 2])
+
+
+def test_an_unfinished_save_leaves_the_offsets_of_the_restored_state():
+    broker = joining()
+    broker.publish(order(1))
+    broker.save_state(FILE, {"orders/0": 1})
+    first_size = FILE.stat().st_size
+    broker.publish(order(2))
+    broker.save_state(FILE, {"orders/0": 2})
+    content = FILE.read_bytes()
+    for size in (first_size + 1, first_size + 50, len(content) - 1):
+        FILE.write_bytes(content[:size])
+        assert (restored_offsets(), waiting()) == ({"orders/0": 1}, [1])
+    FILE.write_bytes(content[: first_size - 1])
+    with pytest.raises(IndexFormatError, match="its offsets are missing"):
+        restored_offsets()
+
+
+def test_saves_with_and_without_offsets_can_follow_each_other():
+    broker = joining()
+    for number, offsets in enumerate([None, {"orders/0": 2}, None, {}, {"orders/0": 5}]):
+        broker.publish(order(number))
+        broker.save_state(FILE, offsets)
+        assert (restored_offsets(), waiting()) == (offsets, list(range(number + 1)))
+
+
+@pytest.mark.parametrize("offsets", [{0: 17}, {("orders", 0): 17}, {"orders/0": None}])
+def test_offsets_that_would_not_come_back_are_refused(offsets):
+    with pytest.raises(TypeError, match="must map strings to integers"):
+        joining().save_state(FILE, offsets)
+
+
 def test_what_was_reported_is_not_reported_again():
     saved(broker := joining(), 1)
     assert overdue(broker) == [1]

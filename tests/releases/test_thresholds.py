@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Subscription
-from sardonyx.joins.state_file import last_saved_state
+from sardonyx.joins.state_file import last_save
 from tests.releases.archives import extract
 from tests.releases.writers import totals
 from tests.releases.writers.thresholds import BATCH, BEFORE, BUCKETS, SETTINGS, record_batch, scenario
@@ -63,7 +63,7 @@ def test_a_broker_goes_on(folder: Path, version: str) -> None:
     elif version == "SDXJOIN9":
         restored.restore_state(state)
         restored.save_state(state)
-    assert last_saved_state(state.read_bytes()).startswith(version.encode())
+    assert last_save(state.read_bytes()).state.startswith(version.encode())
     restored.restore_state(state)
     found, wanted = (list(broker.publish_many(documents[BEFORE:], together=True)) for broker in (restored, running))
     assert found == wanted

@@ -23,7 +23,7 @@ from sardonyx.inputs.payloads import GivenDocument
 from sardonyx.joins.file_times import MODIFICATION_TIME
 from sardonyx.joins.reception import dated
 from sardonyx.joins.restarts import saved_join_count
-from sardonyx.joins.state_file import last_saved_state
+from sardonyx.joins.state_file import last_save
 from sardonyx.losses import NO_LOG
 from sardonyx.model import DeadLetter, GivenId, GivenNamespaces, Language, Subscription
 from sardonyx.registering import Refuses
@@ -188,8 +188,8 @@ class Broker(BrokerRegistration, BrokerMatching, BrokerPublishing, BrokerSaving)
             state = state_file(local_path(path, "the index file"))
             try:
                 saved = state.read_bytes()
-                dropped = broker._restore(state, saved)
-                if dropped and dropped == saved_join_count(broker._joins, last_saved_state(saved)):
+                dropped, _ = broker._restore(state, saved)
+                if dropped and dropped == saved_join_count(broker._joins, last_save(saved).state):
                     # The watermarks of another index would make the documents of this one late.
                     return cls._of_index(path, settings, verify, mapped=mapped, **options)
             except FileNotFoundError:

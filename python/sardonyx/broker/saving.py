@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from warnings import warn
 
 from sardonyx.broker.internals import BrokerInternals
 from sardonyx.errors import IndexFormatError
 from sardonyx.joins.restarts import dropped_state_warnings
-from sardonyx.joins.state_file import last_saved_state
+from sardonyx.joins.state_file import last_save
 lazy from sardonyx.broker.files import state_file, time_settings, write_index
 lazy from sardonyx.settings import checked
 lazy from sardonyx.subscriptions.saved import spare_subscriptions
@@ -53,8 +54,11 @@ class BrokerSaving(BrokerInternals):
             self._losses.mistake("index_suffix", os.fspath(path), method)
         return file
 
-    def save_state(self, path: str | os.PathLike[str]) -> None:
+    def save_state(self, path: str | os.PathLike[str], offsets: Mapping[str, int] | None = None) -> None:
         """Write only the join state, to a file that only its owner may read: waiting documents, and the watermarks.
+
+        `offsets` say how far the program has read each of its inputs, as in `{"orders/0": 17}`. They are saved
+        atomically with the state, so a program that resumes from them publishes no document twice.
 
         If this broker wrote the same file last, it appends only the changes since then. Now and then it replaces the
         file, as after an edit of joins. After a crash during a save, the file has the state of the save before.
@@ -62,10 +66,10 @@ class BrokerSaving(BrokerInternals):
         `restore_state` loads it into a broker that has the same subscriptions. Raises `OSError` if writing fails, and
         `SubscriptionFileError` as `save` does.
         """
-        self._state_writer.save(self._saved_file(path, "the state file", "save_state"))
+        self._state_writer.save(self._saved_file(path, "the state file", "save_state"), offsets)
 
-    def restore_state(self, path: str | os.PathLike[str]) -> None:
-        """Replace the join state with the one that `save_state` wrote.
+    def restore_state(self, path: str | os.PathLike[str]) -> dict[str, int] | None:
+        """Replace the join state with the one that `save_state` wrote, and return the `offsets` of that save, if any.
 
         Subscriptions that had the same meaning then join the documents of that time; others join those published
         from now on. A warning names the saved joins that have changed or are not registered, since their state is
@@ -79,21 +83,24 @@ class BrokerSaving(BrokerInternals):
         >>> len(one.publish(Document("o1", "<order><sku>K</sku></order>")))
         0
         >>> with tempfile.TemporaryDirectory() as folder:
-        ...     one.save_state(pathlib.Path(folder) / "joins.state")
+        ...     one.save_state(pathlib.Path(folder) / "joins.state", {"orders/0": 1})
         ...     two.restore_state(pathlib.Path(folder) / "joins.state")
+        {'orders/0': 1}
         >>> len(two.publish(Document("s1", "<ship><sku>K</sku></ship>")))
         1
         """
         with open(local_path(path, "the state file"), "rb") as file:
-            self._restore(path, file.read())
+            _, offsets = self._restore(path, file.read())
+        return offsets
 
-    def _restore(self, path: str | os.PathLike[str], saved: bytes) -> int:
-        """Returns the number of saved joins whose state is dropped."""
+    def _restore(self, path: str | os.PathLike[str], saved: bytes) -> tuple[int, dict[str, int] | None]:
+        """Returns the number of saved joins whose state is dropped, and the saved offsets."""
         try:
-            changed, missing = self._joins.restore(last_saved_state(saved))
+            state, offsets = last_save(saved)
+            changed, missing = self._joins.restore(state)
         except IndexFormatError as error:
             raise IndexFormatError(f"state file '{os.fspath(path)}': {error.message}") from None
         self._batches.holds.report()
         for warning in dropped_state_warnings(changed, missing) if self._joins.has_joined else ():
             warn(f"state file '{os.fspath(path)}': {warning}", stacklevel=3)
-        return len(changed) + len(missing)
+        return len(changed) + len(missing), offsets
