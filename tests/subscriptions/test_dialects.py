@@ -231,3 +231,18 @@ def test_without_the_extra(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
         Broker.open(path)
     with pytest.warns(UserWarning, match=r"need the extra `xlsx`: s\.xlsx"):
         assert list(Broker.open(tmp_path)) == ["q.txt:1"]
+
+
+def test_a_subscription_with_prefixes_keeps_the_namespaces_of_its_file(tmp_path):
+    file = tmp_path / "feeds.yaml"
+    file.write_text("""
+subscriptions:
+  - {id: default, query: /feed/dc:x, namespaces: {dc: "urn:dc"}}
+  - {id: prefix, query: /a:feed/dc:x, namespaces: {dc: "urn:dc"}}
+  - {id: overridden, query: /feed/a:x, namespaces: {a: "urn:dc"}}
+  - {id: no-default, query: /feed, namespaces: {"": ""}}
+namespaces: {"": "urn:atom", a: "urn:atom"}
+""")
+    broker = Broker.open(file)
+    assert broker.match("<feed xmlns='urn:atom'><x xmlns='urn:dc'/></feed>") == ["default", "overridden", "prefix"]
+    assert broker.match("<feed/>") == ["no-default"]

@@ -155,6 +155,8 @@ def _from_entries(
     """The rows wait in `spool`, since the namespaces may follow them."""
     defaults, empty = options.defaults or Defaults(), tabular.SCHEMA.empty_table()
     seen, sharing, rows, has_queries = set(), 0, options.kind.plural, options.kind is SUBSCRIPTIONS
+    row_count = 0
+    shared = tabular.Naming({}, ignore_namespaces=False)
     batches: list[SubscriptionBatch] | None = None
     for name, value in entries:
         if name in seen:
@@ -164,6 +166,7 @@ def _from_entries(
             if not tabular.is_prefix_map(value):
                 raise SubscriptionFileError(f"{path}: 'namespaces' must map prefixes to URIs or lists of URIs")
             defaults = defaults.binding(value)
+            shared = replace(shared, namespaces=value)
         elif name != rows:
             raise SubscriptionFileError(f"{path}: unknown entry {name!r} beside {rows!r}")
         elif isinstance(value, Iterator) and not has_queries:
@@ -177,10 +180,13 @@ def _from_entries(
                 with pa.ipc.new_stream(spool, batch.table.schema) as writer:
                     writer.write_table(batch.table)
                 sharing += batch.table["namespaces"].null_count
+                row_count += batch.table.num_rows
                 batches.append(replace(batch, table=empty, refused=()))
     if batches is None:
         raise SubscriptionFileError(f"{path}: there must be a list of {rows}; write [] for none")
-    options.check(path, size=sharing * len(columns.as_cell(defaults.namespaces)))
+    copies = row_count if shared.namespaces else sharing
+    options.check(path, size=copies * len(columns.as_cell(defaults.namespaces)))
     spool.seek(0)
     for batch in batches:
-        yield replace(batch, table=tabular.apply_defaults(pa.ipc.open_stream(spool).read_all(), defaults))
+        table = tabular.apply_defaults(pa.ipc.open_stream(spool).read_all(), defaults)
+        yield replace(batch, table=shared.with_prefixes(table))
