@@ -1,7 +1,7 @@
 """What is owed on an invoice: instalments, credit notes, returns, repeated bookings and shared transfers."""
 
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from random import Random
 
@@ -275,6 +275,35 @@ def test_the_sentence_says_what_is_owed_and_why(settler):
         "30 EUR has been paid. A payment of 70 EUR came back. 70 EUR is still owed.",
         "It is reduced by a credit note of 100 EUR.",
     ]
+
+
+@pytest.mark.parametrize("text", ["Flat 7", "Flat 7, M-{}"])
+@pytest.mark.parametrize("days", [0, 1], ids=["one upload", "daily"])
+def test_the_work_for_a_payment_does_not_grow_with_the_invoices_that_share_its_reference(settler, text, days):
+    class CountedTime(datetime):
+        """Each look at a debt compares its start with the time of the payment."""
+
+        comparisons = 0
+
+        def __le__(self, other):
+            CountedTime.comparisons += 1
+            return super().__le__(other)
+
+    claim, booking = settler.facts(UNPAID, RENT[1], bank(paid("Flat 7")))
+
+    def comparisons(count):
+        CountedTime.comparisons = 0
+        facts = []
+        for number in range(count):
+            time = CountedTime(2026, 5, 1, tzinfo=UTC) + timedelta(days=days * number)
+            names = (Name(f"M-{number}", False), Name("Flat 7", True))
+            facts.append(replace(claim, document=number, time=time, number=f"M-{number}", names=names))
+            details = {"remittance": Remittance((text.format(number),)), "entry_reference": str(number)}
+            facts.append(replace(booking, document=count + number, time=time, **details))
+        assert open_in(settler.settle(UNPAID, facts)) == {}
+        return CountedTime.comparisons
+
+    assert comparisons(100) < 2.2 * comparisons(50)
 
 
 def test_no_transfer_is_spent_twice_in_random_books(settler):

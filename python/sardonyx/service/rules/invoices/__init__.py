@@ -1,8 +1,8 @@
 """The rule for missing payments: a ledger in the store keeps the balance of each invoice, and reports unpaid invoices.
 
 `settle` in `balances.py` is the only place that decides what is owed. It is a pure function of the records in
-`facts.py`, and its result does not depend on their order. It uses `bookings.py` to count each booking once, and
-`mentions.py` to find the invoices that a payment names.
+`facts.py`, and its result does not depend on their order. It uses `bookings.py` to count each booking once,
+`mentions.py` to find the names that a payment mentions, and `namesakes.py` to find the debts with these names.
 
 - `reading.py` reads the facts from a document.
 - `ledger.py` adds new facts to a rule's ledger, and settles the facts that they are linked with (`links.py`).

@@ -7,11 +7,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from decimal import Decimal
+from itertools import chain, islice
 
 from sardonyx.service.rules.invoices.bookings import Booked, distinct
 from sardonyx.service.rules.invoices.debts import Credit, Debt, Terms, debts_of, loose_credits, may_reduce
-from sardonyx.service.rules.invoices.facts import Booking, Claim, Fact, Money, Name, Remittance, reaches
+from sardonyx.service.rules.invoices.facts import Booking, Claim, Fact, Money, Name, Remittance
 from sardonyx.service.rules.invoices.mentions import mentions, plain_form
+from sardonyx.service.rules.invoices.namesakes import Account, Named, NameIndex, OpenDebts
 from sardonyx.service.rules.invoices.outcome import Balance, Payment
 
 __all__ = ["settle"]
@@ -31,7 +33,8 @@ def settle(facts: Iterable[Fact], terms: Terms) -> list[Balance]:
     debts = debts_of(claims, terms)
     bookings = distinct(fact for fact in facts if isinstance(fact, Booking))
     names = {name for debt in debts for name in debt.names}
-    books = _Books(debts, mentions(names, (text for booked in bookings for text in booked.booking.remittances)))
+    mentioned = mentions(names, (text for booked in bookings for text in booked.booking.remittances))
+    books = _Books(debts, mentioned, terms)
     for booked in sorted(bookings, key=_order):
         if booked.booking.is_return:
             books.take_back(booked)
@@ -52,65 +55,36 @@ def _order(booked: Booked) -> tuple[date, bool, datetime, int, int]:
 
 
 @dataclass(eq=False, slots=True)
-class _Account:
-    """The money that a debt has received."""
-
-    debt: Debt
-    least: Decimal
-    paid: Decimal = Decimal()
-    received: dict[_Transfer, Decimal] = field(default_factory=dict)
-    returns: list[Payment] = field(default_factory=list)
-    unassigned: list[Credit] = field(default_factory=list)
-
-    def __lt__(self, other: _Account) -> bool:
-        return self.debt < other.debt
-
-    @property
-    def needed(self) -> Decimal:
-        """The amount that would settle it, with the discount."""
-        return self.least - self.paid
-
-    @property
-    def owed(self) -> Decimal:
-        """The amount that would settle it, without the discount."""
-        return self.debt.balance - self.paid
-
-    @property
-    def supplier(self) -> str:
-        return self.debt.latest.suppliers[-1]
-
-
-@dataclass(eq=False, slots=True)
 class _Transfer:
-    """A payment, or a part of it with its own amount."""
+    """A payment, or a part of it with a separate amount."""
 
     booked: Booked
     currency: str
     left: Decimal
     names: Sequence[Name]
-    excluded: frozenset[_Account] = frozenset()
-    """The debts that have a part of their own in the payment."""
+    excluded: Named
+    """The debts for which the payment states separate amounts."""
     suppliers: dict[str, str] = field(default_factory=dict)
     """Several suppliers may use a number, but a transfer pays only one of them under that number."""
-    spent_on: list[_Account] = field(default_factory=list)
-    uncovered: tuple[_Account, ...] = ()
+    spent_on: list[Account] = field(default_factory=list)
+    uncovered: tuple[Account, ...] = ()
     """The open debts that it names, if they are several and it cannot cover them."""
 
 
 class _Books:
     """Spends payments on debts, and takes returned payments back."""
 
-    def __init__(self, debts: Sequence[Debt], mentioned: Mapping[Remittance, Sequence[Name]]) -> None:
-        self._accounts = [_Account(debt, debt.least) for debt in debts]
+    def __init__(self, debts: Sequence[Debt], mentioned: Mapping[Remittance, Sequence[Name]], terms: Terms) -> None:
+        self._accounts = [Account(debt, debt.least) for debt in debts]
         self._mentioned = mentioned
-        self._by_name = defaultdict[Name, list[_Account]](list)
-        self._by_supplier = defaultdict[str, list[_Account]](list)
+        self._index = NameIndex(self._accounts, terms.earlier)
+        self._by_supplier = defaultdict[str, list[Account]](list)
         for account in self._accounts:
             for supplier in account.debt.latest.suppliers:
                 self._by_supplier[supplier].append(account)
-            for name in account.debt.names:
-                self._by_name[name].append(account)
-        self._reached: dict[tuple[Name, str, tuple[str, ...]], list[_Account]] = {}
+        self._received = defaultdict[Account, dict[_Transfer, Decimal]](dict)
+        self._returns = defaultdict[Account, list[Payment]](list)
+        self._unassigned = defaultdict[Account, list[Credit]](list)
         self._unspent = defaultdict[Name, dict[_Transfer, None]](dict)
         """The transfers with money left, by each name that they mention."""
         self._standing: dict[Booking, list[_Transfer]] = {}
@@ -123,18 +97,19 @@ class _Books:
         booking = booked.booking
         names = list(self._mentioned.get(booking.remittance, ()))
         transfers = []
-        with_part = set[_Account]()
+        no_debts = self._index.named(booking, (), "")
+        with_part = no_debts
         for money, remittance in booking.parts:
-            own_names = self._mentioned.get(remittance, ())
-            if named := self._named(booking, own_names, money.currency):
-                transfers.append(_Transfer(booked, money.currency, money.amount, own_names))
-                with_part.update(named)
+            part_names = self._mentioned.get(remittance, ())
+            if named := self._index.named(booking, part_names, money.currency):
+                transfers.append(_Transfer(booked, money.currency, money.amount, part_names, no_debts))
+                with_part |= named
             else:  # the transaction may state its amount in the invoice's currency
-                names += own_names
+                names += part_names
         for amount, currency in booking.amounts:
-            if self._named(booking, names, currency) - with_part:
+            if any(account not in with_part for account in self._index.named(booking, names, currency)):
                 rest = amount - sum(part.left for part in transfers if part.currency == currency)
-                transfers.append(_Transfer(booked, currency, max(rest, Decimal()), names, frozenset(with_part)))
+                transfers.append(_Transfer(booked, currency, max(rest, Decimal()), names, with_part))
                 break
         self._standing[booking] = transfers
         for name in {name for transfer in transfers for name in transfer.names}:
@@ -153,9 +128,9 @@ class _Books:
             transfer.left = Decimal()
             self._note_left(transfer)
             for account in transfer.spent_on:
-                amount = account.received.pop(transfer)
-                account.paid -= amount
-                account.returns.append(Payment.of(booked, Money(amount, transfer.currency)))
+                amount = self._received[account].pop(transfer)
+                account.update(account.paid - amount)
+                self._returns[account].append(Payment.of(booked, Money(amount, transfer.currency)))
                 reopened.append(account)
         self._spend_all(self._unspent_for(reopened))
 
@@ -165,29 +140,28 @@ class _Books:
         accounts = {account for supplier in note.suppliers for account in self._by_supplier[supplier]}
         accounts = {account for account in accounts if may_reduce(note, account.debt.latest)}
         still_open = [account for account in accounts if account.needed > 0 or account.debt.latest.amount is None]
-        bookings = (transfer.booked.booking for account in accounts for transfer in account.received)
+        bookings = (transfer.booked.booking for account in accounts for transfer in self._received[account])
         may_be_spent = any(_sets_off(booking, note.currency) and _day(booking) >= note.day for booking in bookings)
         if may_be_spent or (meant := _credited_debt(still_open, credit.amount, note.day)) is None:
             for account in still_open:
-                account.unassigned.append(credit)
+                self._unassigned[account].append(credit)
             return
         meant.debt.credits.append(credit)
-        meant.least = meant.debt.least
+        meant.update(meant.paid)
         self._spend_all(self._unspent_for([meant]))
 
     def balances(self) -> list[Balance]:
-        shared = defaultdict[_Account, list[Payment]](list)
+        shared = defaultdict[Account, list[Payment]](list)
         for transfer in dict.fromkeys(transfer for transfers in self._standing.values() for transfer in transfers):
             for account in transfer.uncovered:
                 shared[account].append(Payment.of(transfer.booked, Money(transfer.left, transfer.currency)))
         return [self._balance(account, shared[account]) for account in self._accounts]
 
-    @staticmethod
-    def _balance(account: _Account, shared: Sequence[Payment]) -> Balance:
+    def _balance(self, account: Account, shared: Sequence[Payment]) -> Balance:
         debt = account.debt
         latest = debt.latest
         currency = latest.currency
-        received = account.received.items()
+        received = self._received[account].items()
         return Balance(
             documents=tuple(version.document for version in debt.versions),
             number=latest.number,
@@ -198,56 +172,40 @@ class _Books:
             is_selected=latest.is_selected or (not debt.balance and any(it.is_selected for it in debt.versions)),
             credits=tuple(debt.credits),
             payments=tuple(Payment.of(transfer.booked, Money(amount, currency)) for transfer, amount in received),
-            returns=tuple(account.returns),
+            returns=tuple(self._returns[account]),
             shared=tuple(shared),
-            unassigned=tuple(account.unassigned) if account.needed > 0 else (),
+            unassigned=tuple(self._unassigned[account]) if account.needed > 0 else (),
         )
 
-    def _named(self, booking: Booking, names: Iterable[Name], currency: str) -> set[_Account]:
-        return {account for name in names for account in self._with_name(booking, name, currency)}
-
-    def _with_name(self, booking: Booking, name: Name, currency: str) -> list[_Account]:
-        """The debts with a name that a booking can be for, oldest first."""
-        key = (name, currency, booking.payee_accounts)
-        if key not in self._reached:
-            self._reached[key] = [
-                account
-                for account in self._by_name[name]
-                if account.debt.latest.currency == currency and reaches(booking.payee_accounts, account.debt.accounts)
-            ]
-        reached = self._reached[key]
-        last_start = booking.time + reached[0].debt.terms.earlier if reached else booking.time
-        return [account for account in reached if account.debt.start <= last_start]
-
-    def _next_debts(self, transfer: _Transfer) -> dict[str, _Account]:
+    def _next_debts(self, transfer: _Transfer) -> dict[str, Account]:
         """By `plain_form`, the open debt for which each name of a transfer stands. See `_first_to_pay`.
 
         A shared reference stands for nothing if the transfer also has the number of one of those debts.
         """
-        groups: dict[str, list[_Account]] = {}
+        booking = transfer.booked.booking
+        spellings = defaultdict[str, list[Name]](list)
         for spelling in transfer.names:
-            name = plain_form(spelling)
-            named = self._with_name(transfer.booked.booking, spelling, transfer.currency)
-            if group := [
-                account
-                for account in named
-                if account.paid < account.least and account not in transfer.excluded
-                if transfer.suppliers.get(name, account.supplier) == account.supplier
-            ]:
-                groups[name] = sorted({*groups[name], *group}) if name in groups else group
-        votes = Counter(supplier for group in groups.values() for supplier in {account.supplier for account in group})
+            spellings[plain_form(spelling)].append(spelling)
+        choices: dict[str, dict[str, OpenDebts]] = {}
+        for name, names in spellings.items():
+            by_supplier = self._index.named(booking, names, transfer.currency).open_by_supplier(transfer.excluded)
+            if allowed := {it: debts for it, debts in by_supplier.items() if transfer.suppliers.get(name, it) == it}:
+                choices[name] = allowed
+        votes = Counter(supplier for by_supplier in choices.values() for supplier in by_supplier)
 
-        def rank(account: _Account) -> tuple[int, bool]:
-            return -votes[account.supplier], not account.needed <= transfer.left <= account.owed
+        def rank(account: Account) -> tuple[int, bool, Account]:
+            return -votes[account.supplier], not account.needed <= transfer.left <= account.owed, account
 
-        for name, group in groups.items():
-            supplier = min(group, key=rank).supplier if len(votes) > 1 else group[0].supplier
-            groups[name] = [account for account in group if account.supplier == supplier]
-        sets = {frozenset(group) for group in groups.values()}
+        def likeliest(by_supplier: Mapping[str, OpenDebts]) -> OpenDebts:
+            if len(by_supplier) == 1:
+                return next(iter(by_supplier.values()))
+            return by_supplier[min(chain.from_iterable(by_supplier.values()), key=rank).supplier]
+
+        groups = {name: likeliest(by_supplier) for name, by_supplier in choices.items()}
         return {
-            name: _first_to_pay(group, transfer.booked.booking)
+            name: _first_to_pay(group, booking)
             for name, group in groups.items()
-            if len(group) == 1 or not any(other < set(group) for other in sets)
+            if not any(islice(group, 1, None)) or not any(other < group for other in groups.values())
         }
 
     def _spend_all(self, transfers: list[_Transfer]) -> None:
@@ -255,18 +213,18 @@ class _Books:
         while transfers:
             transfers += self._unspent_for(self._spend(transfers.pop(0)), only_uncovered=True)
 
-    def _spend(self, transfer: _Transfer) -> list[_Account]:
+    def _spend(self, transfer: _Transfer) -> list[Account]:
         """Spend the remainder of a transfer, and return the debts that have received money."""
-        settled: list[_Account] = []
+        settled: list[Account] = []
         debts = self._next_debts(transfer) if transfer.left else {}
         while debts and transfer.left >= sum(account.needed for account in set(debts.values())):
             transfer.suppliers |= {name: account.supplier for name, account in debts.items()}
             for account in sorted(set(debts.values())):
-                _give(transfer, account, account.needed)
+                self._give(transfer, account, account.needed)
                 settled.append(account)
             debts = self._next_debts(transfer) if transfer.left else {}
         for account in settled:  # a discount that the payer has not taken is not for the next invoice
-            _give(transfer, account, account.owed)
+            self._give(transfer, account, account.owed)
         still_open = tuple(sorted(set(debts.values()))) if transfer.left else ()
         transfer.uncovered = still_open if len(still_open) > 1 else ()
         self._note_left(transfer)
@@ -276,13 +234,22 @@ class _Books:
             return settled
         for other in sharing:  # an instalment, or several transfers that name the same debts and cover them together
             for account in still_open:
-                _give(other, account, account.needed)
+                self._give(other, account, account.needed)
             other.uncovered = ()
         for other in sharing:
             for account in still_open:
-                _give(other, account, account.owed)
+                self._give(other, account, account.owed)
             self._note_left(other)
         return [*settled, *still_open]
+
+    def _give(self, transfer: _Transfer, account: Account, wanted: Decimal) -> None:
+        if (amount := min(wanted, transfer.left)) > 0:
+            received = self._received[account]
+            if transfer not in received:
+                transfer.spent_on.append(account)
+            received[transfer] = received.get(transfer, Decimal()) + amount
+            account.update(account.paid + amount)
+            transfer.left -= amount
 
     def _note_left(self, transfer: _Transfer) -> None:
         for name in transfer.names:
@@ -291,7 +258,7 @@ class _Books:
             else:
                 self._unspent[name].pop(transfer, None)
 
-    def _unspent_for(self, accounts: Iterable[_Account], *, only_uncovered: bool = False) -> list[_Transfer]:
+    def _unspent_for(self, accounts: Iterable[Account], *, only_uncovered: bool = False) -> list[_Transfer]:
         """The transfers with money left that name any of some debts, in the order of their bookings."""
         names = sorted({name for account in accounts for name in account.debt.names})
         found = dict.fromkeys(transfer for name in names for transfer in self._unspent[name])
@@ -311,12 +278,12 @@ class _Books:
             if payment.all_amounts & back.all_amounts
         )
         names = {name for remittance in back.remittances for name in self._mentioned.get(remittance, ())}
-        named = {account for money in back.totals for account in self._named(back, names, money.currency)}
+        named = {account for money in back.totals for account in self._index.named(back, names, money.currency)}
         all_names = sorted({name for account in named for name in account.debt.names})
         differences = {}
         for payment in {payment for name in all_names for payment in self._payments[name]} & self._standing.keys():
-            transfers = self._standing[payment]
-            if any(named & self._named(payment, transfer.names, transfer.currency) for transfer in transfers):
+            paid_for = (self._index.named(payment, it.names, it.currency) for it in self._standing[payment])
+            if not named.isdisjoint(chain.from_iterable(paid_for)):
                 pairs = [(a, b) for a in payment.totals for b in back.totals if a.currency == b.currency]
                 if close := [abs(paid.amount - came.amount) for paid, came in pairs if 2 * came.amount >= paid.amount]:
                     differences[payment] = min(close)
@@ -327,12 +294,13 @@ class _Books:
         return min(latest_first, key=differences.__getitem__, default=next(iter(same_ids), None))
 
 
-def _first_to_pay(sharing: Sequence[_Account], booking: Booking) -> _Account:
+def _first_to_pay(sharing: OpenDebts, booking: Booking) -> Account:
     """The oldest of the debts that share a reference. Rent that was probably paid unseen yields to later rent."""
-    if not sharing[0].debt.may_have_unseen_payments:
-        return sharing[0]
+    oldest = next(iter(sharing))
+    if not oldest.debt.may_have_unseen_payments:
+        return oldest
     seen = (account for account in sharing if not account.debt.may_have_unseen_payments)
-    return next((account for account in seen if account.debt.start <= booking.time), sharing[0])
+    return next((account for account in seen if account.debt.start <= booking.time), oldest)
 
 
 def _sets_off(booking: Booking, currency: str) -> bool:
@@ -341,22 +309,13 @@ def _sets_off(booking: Booking, currency: str) -> bool:
     return any(money.currency == currency and money.amount < stated for money in booking.amounts)
 
 
-def _credited_debt(still_open: Sequence[_Account], amount: Decimal, issued: date) -> _Account | None:
+def _credited_debt(still_open: Sequence[Account], amount: Decimal, issued: date) -> Account | None:
     """The only debt whose payments are short by a credit note's amount, or else the only debt from before the note."""
 
-    def is_short(account: _Account) -> bool:
+    def is_short(account: Account) -> bool:
         rest = account.debt.balance - amount
         return account.paid > 0 and account.debt.terms.discounted(rest) <= account.paid <= rest
 
     earlier = [account for account in still_open if account.debt.versions[0].day <= issued]
     candidates = list(filter(is_short, still_open)) or earlier
     return candidates[0] if len(candidates) == 1 and amount <= candidates[0].debt.balance else None
-
-
-def _give(transfer: _Transfer, account: _Account, wanted: Decimal) -> None:
-    if (amount := min(wanted, transfer.left)) > 0:
-        if transfer not in account.received:
-            transfer.spent_on.append(account)
-        account.received[transfer] = account.received.get(transfer, Decimal()) + amount
-        account.paid += amount
-        transfer.left -= amount
