@@ -268,6 +268,24 @@ def test_an_endpoint_with_a_backlog_is_removed_only_on_request(site):
 
 @on_both
 @pytest.mark.usefixtures("only_settle")
+def test_a_new_endpoint_cannot_replay_the_notifications_of_a_removed_namesake(site, monkeypatch):
+    monkeypatch.setattr("sardonyx.store.service.delivery.endpoints._AT_A_TIME", 1)
+    user = site.start()
+    add_paused(user, "hook", "other")
+    for name in ("hook", "other"):
+        user.subscribe(name, "/a", endpoint=name)
+    for name in ("d", "e"):
+        user.publish("shop", name, "<a/>")
+    user.ok("DELETE", "/v1/subscriptions/hook")
+    user.ok("DELETE", "/v1/endpoints/hook?discard=true")
+    add_paused(user, "hook", "other")
+    assert user.ok("POST", "/v1/endpoints/hook/resume", {"after": 0})["waiting"] == 0
+    logged = sorted((each.subscription_id, each.endpoint or "") for each in site.service.notifications())
+    assert logged == [("hook", ""), ("hook", ""), ("other", "other"), ("other", "other")]
+
+
+@on_both
+@pytest.mark.usefixtures("only_settle")
 def test_an_endpoint_changes_together_with_its_waiting_matches_or_not_at_all(site, monkeypatch):
     def fail(connection, moves):
         redirect(connection, moves)

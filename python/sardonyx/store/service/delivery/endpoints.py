@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import batched
 from typing import Any
 
 import sqlalchemy as sa
@@ -36,6 +37,7 @@ _NAMED = _ALL.where(_endpoint.endpoint_id.in_(sa.bindparam("keys", expanding=Tru
 _UNSUBSCRIBED = sa.select(_endpoint.endpoint_id).where(
     _endpoint.confirmation == "unsubscribed", _endpoint.endpoint_id.in_(sa.bindparam("keys", expanding=True))
 )
+_AT_A_TIME = 5_000
 _END = sa.select(sa.func.coalesce(sa.func.max(_log.number), 0))
 _INSERT = sa.insert(tables.endpoint)
 _UPDATE = sa.update(tables.endpoint).where(_endpoint.endpoint_id == sa.bindparam("name"))
@@ -88,6 +90,7 @@ def named(store: Store, endpoint_ids: Iterable[str]) -> list[Any]:
 
 def write(store: Store, new: Columns, changed: Columns) -> None:
     """Add endpoints whose cursor is the end of the log, and set columns of others, in one transaction."""
+    _forget_namesakes(store, list(new))
     with store.writing() as connection:
         end = connection.scalar(_END) if new else 0
         for rows in _alike({"endpoint_id": name, "cursor": end, **values} for name, values in new.items()):
@@ -95,6 +98,26 @@ def write(store: Store, new: Columns, changed: Columns) -> None:
         skip_unsubscribed(connection, [name for name, values in changed.items() if "confirmation" in values])
         for rows in _alike({"name": name, **values} for name, values in changed.items()):
             connection.execute(_UPDATE, rows)
+
+
+def _forget_namesakes(store: Store, new_ids: list[str]) -> None:
+    """Take the history of removed endpoints from these ids, or a replay would send it to another destination.
+
+    The notifications stay in the log. A history can be long, so each transaction changes a part of it.
+    """
+    for names in batched(new_ids, 500, strict=False):
+        for table, change in (
+            (tables.notification, sa.update(tables.notification).values(endpoint=None)),
+            (tables.attempt, sa.delete(tables.attempt)),
+        ):
+            is_removed = ~sa.exists().where(_endpoint.endpoint_id == table.c.endpoint)
+            former = sa.select(table.c.number).where(table.c.endpoint.in_(names), is_removed).limit(_AT_A_TIME)
+            while True:
+                with store.reading() as connection:
+                    if not (numbers := connection.scalars(former).all()):
+                        break
+                with store.writing() as connection:
+                    connection.execute(change.where(table.c.number.in_(numbers)))
 
 
 def skip_unsubscribed(connection: sa.Connection, endpoint_ids: Iterable[str]) -> None:
