@@ -17,7 +17,7 @@ import pyarrow.compute as pc
 from sardonyx.errors import InvalidFieldError, SubscriptionFileError
 from sardonyx.model import DeadLetter
 from sardonyx.subscriptions.key_paths import ONCE_FIELDS
-from sardonyx.subscriptions.kinds import MAX_COLUMNS, MISSPELLED, SUBSCRIPTIONS
+from sardonyx.subscriptions.kinds import MAX_COLUMNS, MISSPELLED, SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.partitions import with_partition
 from sardonyx.subscriptions.restrictions import RESTRICTIONS, unapplied
@@ -89,8 +89,8 @@ def read_header(
 ) -> Header:
     """Map a header to fields; `above` has the rows before it.
 
-    Raises `SubscriptionFileError` for a missing or repeated column and, if `strict`, for one that looks misspelled:
-    ignoring `languge` would make filters of transformations.
+    Raises `SubscriptionFileError` for a missing or repeated column and, if `strict` or in the service, for one that
+    looks misspelled: ignoring `languge` would make filters of transformations, and `straem` would open all streams.
     """
     if len(cells) > MAX_COLUMNS:
         raise SubscriptionFileError(f"{place}: more than {MAX_COLUMNS:,} columns")
@@ -98,13 +98,17 @@ def read_header(
     wanted = (*kind.columns, *kind.extra) if options.for_service else kind.columns
     positions: dict[str, int] = {}
     ignored, doubtful, warnings = [], [], []
-    for position, (cell, name) in enumerate(zip(cells, kind.field_names(cells), strict=True)):
+    names = kind.field_names(cells)
+    for position, (cell, name) in enumerate(zip(cells, names, strict=True)):
         if name in wanted or (kind is SUBSCRIPTIONS and is_control(name)):
             if positions.setdefault(name, position) != position:
                 raise SubscriptionFileError(f"{place}: there must be one column {name!r}, and there are several")
         elif cell.strip() and kind.field_name(cell) not in kind.ignored:
             if strict and (meant := get_close_matches(cell, kind.columns, 1, MISSPELLED)):
                 raise SubscriptionFileError(f"{place}: there is no column {cell!r}; did you mean {meant[0]!r}?")
+            resembled = kind.resembled_field(cell, kind.extra if options.for_service else ())
+            if (strict or options.for_service) and resembled is not None and not _has_field(names, resembled, kind):
+                raise SubscriptionFileError(f"{place}: there is no column {cell!r}; did you mean {resembled!r}?")
             ignored.append(cell)
             if options.for_service or (strict and get_close_matches(cell.strip().lower(), kind.columns, 1, MISSPELLED)):
                 doubtful.append(cell)
@@ -121,6 +125,10 @@ def read_header(
     elif any(cell.strip() for row in above for cell in row):
         options.note(f"{place}: the title above this header is skipped")
     return Header(cells, positions, tuple(warnings))
+
+
+def _has_field(names: Sequence[str], field: str, kind: RowKind) -> bool:
+    return field in names or (field in kind.ids and not kind.ids.isdisjoint(names))
 
 
 def _listed(names: Sequence[str]) -> str:

@@ -55,14 +55,14 @@ class RowKind:
         taken = {*columns, *(self.ids if self.ids.intersection(columns) else ())}
         return [column if (name := self.field_name(column)) in taken else name for column in columns]
 
-    def resembled_field(self, written: str) -> str | None:
-        """The field of which a name looks like another spelling or a misspelling, if there is one.
+    def resembled_field(self, written: str, extra: Sequence[str] = ()) -> str | None:
+        """The field, or name in `extra`, of which a name looks like another spelling or a misspelling, if any.
 
         >>> [SUBSCRIPTIONS.resembled_field(each) for each in ("Stream", "languge", "straem", "upstream")]
         ['stream', 'language', 'stream', None]
         """
         name = self.field_name(written).strip().lower()
-        for field in self.fields:
+        for field in (*self.fields, *extra):
             if get_close_matches(name, [field], 1, _MISTYPED if len(name) == len(field) else MISSPELLED):
                 return field
         return None

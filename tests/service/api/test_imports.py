@@ -91,12 +91,23 @@ def test_a_row_has_the_fields_and_prefixes_of_a_put(client: TestClient, service:
     assert (service.register_many(path).registered, exported(client)) == (1, expected)
 
 
+@pytest.mark.parametrize(
+    ("written", "meant"), [("straem", "stream"), ("Endpont", "endpoint"), ("once_pre", "once_per")]
+)
+def test_a_misspelt_column_registers_nothing(client: TestClient, written: str, meant: str) -> None:
+    row = {"id": "s", "query": "/a", written: "x"}
+    for kind, content in ((CSV, f"id,query,{written}\ns,/a,x\n"), (PARQUET, parquet(pa.Table.from_pylist([row])))):
+        assert f"there is no column {written!r}; did you mean {meant!r}?" in send(client, kind, content)["detail"]
+    assert send(client, JSON, json.dumps([row]))["refused_count"] == 1
+    assert exported(client) == {}
+
+
 def test_absent_fields_stay_and_empty_ones_are_cleared(client: TestClient) -> None:
     add_endpoint(client)
     add_endpoint(client, "other")
     client.put("/v1/subscriptions/s", json=FIELDS)
-    report = send(client, CSV, "id,query,endpont\ns,//cap:area,x\n", stream="alerts")
-    assert report["warnings"] == ["subscriptions.csv:1: these columns are ignored: 'endpont'"]
+    report = send(client, CSV, "id,query,customer\ns,//cap:area,x\n", stream="alerts")
+    assert report["warnings"] == ["subscriptions.csv:1: these columns are ignored: 'customer'"]
     assert {**FIELDS, "query": "//cap:area"}.items() <= exported(client)["s"].items()
     report = send(client, LINES, '{"id": "s", "query": "/*", "area": null}', endpoint="other")
     assert report["warnings"] == []
