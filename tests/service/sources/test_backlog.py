@@ -73,9 +73,10 @@ def test_an_interrupted_first_poll_of_many_batches(tmp_path, engine, request, mo
                 exported = [each.document.document_id.partition("#")[0] for each in outbox.next(500) if each.is_own]
                 assert exported == ["meanwhile", "undated", "second", "third"]
 
+    caplog.set_level("INFO", "sardonyx")
     asyncio.run(run())
     assert "was interrupted" in caplog.text
-    assert caplog.text.count("without notifying (notify_backlog: false); documents: 250") == 1
+    assert [each.levelname for each in caplog.records if "false); documents: 250" in each.getMessage()] == ["INFO"]
 
 
 @pytest.mark.parametrize("first", [[], ["1"]])

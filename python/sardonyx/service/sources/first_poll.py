@@ -58,7 +58,7 @@ class FirstPoll:
         """Record that the poll is complete, and log how many documents it has withheld."""
         self.is_over, self._memory.backlog_since = True, None
         if count := sources.end_backlog(self._shared.store, *self._key):
-            _logger.warning(
+            _logger.info(
                 "the first poll of %s has stored its backlog without notifying (notify_backlog: false); documents: %s",
                 shown_url(self._memory.source_id), f"{count:,}",
             )  # fmt: skip
