@@ -29,8 +29,8 @@ def test_the_settings_of_sources_can_be_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("page", "heading", "streams"),
     [
-        ("guides/delivery.md", "Be told once", ["news"]),
-        ("guides/snapshots.md", "Follow a polled snapshot", ["traffic"]),
+        ("guides/sources.md", "Add a feed without its old entries", ["news"]),
+        ("guides/sources.md", "Follow a polled snapshot", ["traffic"]),
         ("guides/sources.md", "Take documents out of JSON messages", ["trains", "weather"]),
         ("guides/sources.md", "Follow numbered files", ["map", "papers"]),
         ("guides/profiles.md", "Unwrap envelopes", ["invoices"]),
@@ -113,7 +113,7 @@ def test_the_condition_of_the_alerts_page_leaves_out_only_expired_alerts() -> No
 
 
 def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(tmp_path):
-    page = manual.read("guides/snapshots.md")
+    page = manual.read("guides/sources.md", "Follow a polled snapshot")
     record = "<situation id='{}'><situationRecord xsi:type='{}'/></situation>"
 
     def snapshot(*kinds):

@@ -22,7 +22,7 @@ from tests.support.servers.message_brokers import PASSWORD, USER, Mosquitto
 
 @pytest.fixture
 def blocks():
-    page = manual.read("guides/queues.md") + manual.read("guides/brokers.md", "MQTT, AMQP and STOMP")
+    page = manual.read("guides/brokers.md", "MQTT, AMQP and STOMP")
     return lambda language: re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
 
 
@@ -44,7 +44,7 @@ def test_the_steps_lead_from_an_mqtt_stream_to_a_webhook(blocks, mosquitto, tmp_
             steps = steps.replace("https://example.org/storms", webhook.url)
             await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path)
             await connected(service)
-            (command,) = re.findall("^    (mosquitto_pub .*)", manual.read("guides/queues.md"), re.MULTILINE)
+            (command,) = re.findall("^    (mosquitto_pub .*)", manual.read("guides/brokers.md"), re.MULTILINE)
             options = f"-h 127.0.0.1 -p {mosquitto.ports['mqtt']} -u {USER} -P {PASSWORD}"
             for each in (command.replace(storm, calm), command):
                 await asyncio.to_thread(subprocess.check_call, ["bash", "-c", f"{mosquitto.programs}/{each} {options}"])

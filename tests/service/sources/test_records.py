@@ -287,7 +287,7 @@ def test_real_traffic_updates_notify_once_for_each_version(tmp_path):
     files = [each.read_bytes() for each in sorted((DATA / "streams" / "datex2").iterdir())]
     again = [re.sub(rb"publicationTime>20", b"publicationTime>21", each) for each in files]
     versions = {each for file in files for each in re.findall(rb"<(?:\w+:)?situation .*?situation>", file, re.DOTALL)}
-    page = manual.read("guides/snapshots.md")
+    page = manual.read("guides/sources.md", "Follow a polled snapshot")
     query = json.loads(re.search(r"--json '(.*?)'", page, re.DOTALL)[1])["query"]
     payloads = [each for pair in zip(files, again, strict=True) for each in pair]
     notified, letters = deliver(tmp_path, "feed", payloads, query, record="situation")

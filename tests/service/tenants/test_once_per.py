@@ -152,7 +152,7 @@ def test_an_exercise_does_not_suppress_the_real_alert(site):
 
 
 def test_the_guides_key_covers_every_part_of_an_alert(site):
-    guide = manual.read("guides/delivery.md", "Be told once")
+    guide = manual.read("guides/delivery.md", "Suppress repeats")
     user = site.start(**CAP)
     user.subscribe("s", "//cap:info", stream="cap", once_per=re.search("`([^`]*//cap:severity.*?)`", guide)[1])
     for name, severity in (("1", "Minor"), ("2", "Minor"), ("3", "Extreme")):
