@@ -99,6 +99,16 @@ def test_a_file_with_one_document_is_not_searched_and_the_row_of_a_table_is_not_
     assert len(read_tables(["a.xml", "b.xml.gz"], NUMBER)["documents"]) == 2
 
 
+def test_only_the_dead_letter_of_a_document_in_memory_names_the_record():
+    items = ["".join(grants(2))]
+    Path("rows.jsonl").write_text(json.dumps({"payload": items[0]}))
+    with pytest.warns(UserWarning, match=r"several documents \[not_well_formed"):
+        assert not read_tables("rows.jsonl", NUMBER)["documents"]
+    with pytest.warns(UserWarning, match=r'several documents, which record="\*" reads separately'):
+        assert not read_tables(items, NUMBER)["documents"]
+    assert read_tables(items, NUMBER, record="*")["documents"]["n"].to_pylist() == [0, 1]
+
+
 @pytest.mark.parametrize(
     "text",
     [

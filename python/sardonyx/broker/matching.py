@@ -151,7 +151,10 @@ class BrokerMatching(BrokerInternals):
             tally = FieldTally(typed)
             tally.add(report.fields, report.errors, report.field_errors)
             tally.share_seen_paths(self._seen_field_paths)
+            has_unseen_fields = bool(tally.unseen)
             for warning in tally.warnings():
                 warn(warning, stacklevel=2)
+            if has_unseen_fields and (change := tally.namespace_change()) and change.is_root:
+                warn(f"the values of documents were rescued: {change}", stacklevel=2)
             report.rescued_paths.update(tally.rescued_paths(None))
         return report

@@ -11,8 +11,9 @@ from typing import Any, Protocol
 
 import pyarrow.compute as pc
 
-from sardonyx.fields.declarations import Field, each_field
+from sardonyx.fields.declarations import Field, as_list, each_field
 from sardonyx.fields.details import DETAIL, LostDetails
+from sardonyx.fields.namespace_change import NamespaceChange, find_change
 
 __all__ = ["DRAFT_AGAIN", "FieldTally"]
 
@@ -24,6 +25,8 @@ _TELLING_DOCUMENTS = 20
 """Fewer documents than these may well lack an optional value."""
 _COUNTED_PATHS = 5000
 """With twice as many rescued paths, the rarest are forgotten."""
+_TELLING_PATHS = 100
+"""So many of the most frequent rescued paths are searched for a change of namespace."""
 _PATH_CHARACTERS = 1000
 """A longer rescued path is counted by its start."""
 _FOUND_NULL = "found_null:"
@@ -41,6 +44,7 @@ class _Declared(Protocol):
 
     _columns: tuple[Field, ...]
     _details: LostDetails
+    _arguments: tuple[Any, Any, bool, Any]
 
 
 class FieldTally:
@@ -63,6 +67,8 @@ class FieldTally:
         """The kinds of misreadings with their fields, as in `leading_zeros:postcode`."""
         self._reported: set[str] = set()
         self.details = fields._details
+        _, namespaces, self._ignores_namespaces, _ = fields._arguments
+        self._namespaces = {prefix: as_list(uris) for prefix, uris in (namespaces or {}).items()}
 
     def add(self, values: Any, errors: Any, field_errors: Any) -> None:
         """Count documents by the Arrow tables that `MatchReport` calls `fields`, `errors` and `field_errors`."""
@@ -139,12 +145,20 @@ class FieldTally:
         """Whether some rescued value is more than an empty element, an order, or the text of a value in a column."""
         return f"unread:{self._rescued}" in self._misread
 
+    def namespace_change(self) -> NamespaceChange | None:
+        """The cause, if values were rescued because the documents have another namespace than the fields."""
+        if self._ignores_namespaces or not self.rescued_values:
+            return None
+        return find_change(self._columns, self._namespaces, (path for path, _ in self.rescued_paths(_TELLING_PATHS)))
+
     def rescued_summary(self, remedy: str = DRAFT_AGAIN) -> str | None:
         """A sentence on the rescued values for the end of a run; None if there are none."""
         if not self.rescued_values:
             return None
         values = f"{self.rescued_values:,} values are" if self.rescued_values > 1 else "1 value is"
         ((path, count),) = self.rescued_paths(1)
+        if change := self.namespace_change():
+            remedy = str(change) if change.path == path else f"{remedy}. Also, {change}"
         return f"{values} in the column {self._rescued!r}, most often from {path} ({count:,}); {remedy}"
 
     def warnings(self, *, is_complete: bool = False) -> list[str]:
@@ -173,6 +187,8 @@ class FieldTally:
         if self._documents < least:
             return []
         unseen, self.unseen = {each.names: each for each in self.unseen}, []
+        if (unseen or self._blank) and (change := self.namespace_change()) and change.is_root:
+            return []  # `rescued_summary` names the cause
         where = where or ("no document" if is_complete else "no document of a batch")
         messages = []
         for names, each in unseen.items():

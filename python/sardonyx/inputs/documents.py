@@ -102,6 +102,8 @@ class FileReader:
     """Whether values outside the records are a dead letter, if `record` selects all children of the root."""
     is_whole: Callable[[Stream], bool] | None = None
     """Says by a look at its content that a file is one document, although there is a `record`."""
+    can_split_rows: bool = False
+    """Whether a `record` would also split the documents in lists and in the rows of tables. It is for hints."""
     payload: str = "payload"
     """The column that holds the documents in a Parquet or JSON Lines file."""
 

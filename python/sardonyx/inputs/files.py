@@ -248,9 +248,11 @@ def with_hints(letter: DeadLetter, reader: FileReader) -> DeadLetter:
     elif letter.kind == "unread_entity" and reader.entities is not None:
         missing = reader.entities.missing
         message += f"; the DTD {without_files(missing)}" if missing else ""
-    # A conversion splits such files itself, so this is the row of a table.
-    if reader.record is None and not reader.needs_records and SEVERAL_DOCUMENTS in message:
-        message += ", which --record '*' reads from a file"
+    if reader.record is None and SEVERAL_DOCUMENTS in message:
+        if reader.can_split_rows:
+            message += ', which record="*" reads separately'
+        elif not reader.needs_records:  # a conversion splits such files itself, and cannot split the rows of a file
+            message += ", which --record '*' reads from a file"
     if message.startswith("not a document: there is no payload") and reader.needs_records:
         message += "; if another column holds the documents, name it with --payload"
     is_split = reader.record is not None or reader.needs_records

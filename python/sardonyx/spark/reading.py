@@ -173,7 +173,7 @@ def read(
     has_record, record_of_fields = record is not None, None if typed is None else typed._record
     dtd = local_dtd(dtd or BrokerSettings.from_environment().dtd, spark)
     reader = FileReader.of(record if has_record else record_of_fields, dtd, limits, extract)
-    reader = replace(for_fields(reader, typed), by_offset=True, needs_records=True)
+    reader = replace(for_fields(reader, typed), by_offset=True, needs_records=True, can_split_rows=True)
     reader = replace(reader, needs_all_values=reader.needs_all_values or drafts)
     optional = ("stream",) if stream is None and subscriptions is not None else ()
     columns = DocumentColumns(payload, document_id, optional, is_strict=True)

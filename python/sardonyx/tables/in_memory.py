@@ -123,6 +123,8 @@ class _Spool:
 class _Documents(Source):
     """Documents that can be read any number of times. Each is a row, unless the reader has a `record`."""
 
+    is_in_memory = True
+
     def __init__(self, runs: Iterable[Run], warn: Warn) -> None:
         super().__init__([], warn)
         self._given_runs = runs

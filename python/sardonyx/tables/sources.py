@@ -45,6 +45,9 @@ class _PeekedFile(io.RawIOBase):
 class Source:
     """Files by their names, or the content of one file. Not thread-safe."""
 
+    is_in_memory = False
+    """Whether the input is a list or a table of documents."""
+
     def __init__(self, given: GivenSource, warn: Warn) -> None:
         """Find the files. Raises `FileNotFoundError` and `TypeError`."""
         self.names: list[str | DeadLetter] = []
