@@ -63,6 +63,9 @@ def test_keys_expire_and_the_earliest_document_of_a_batch_notifies(spark, tmp_pa
     clock.now_ns += 60 * 10**9
     run(1, (1, 4))
     assert found[1] == [("briefly", 4), ("each", 4)]
+    next((tmp_path / "state [1]/sardonyx-once/runs").glob("0-*/*.parquet")).unlink()
+    with pytest.raises(GenerationError, match="keys of once_per"):
+        run(1, (1, 4))
     shutil.rmtree(tmp_path / "state [1]/sardonyx-once")
     with pytest.raises(GenerationError, match="keys of once_per"):
         run(1, (1, 4))

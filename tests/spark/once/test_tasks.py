@@ -166,3 +166,16 @@ def test_a_lost_run_stops_the_stream_unless_that_is_allowed(tmp_path, caplog):
         ledger.open(1)
     Ledger(LocalFolder(tmp_path), LocalFolder(tmp_path), allow_state_loss=True).open(1)
     assert (ledger.before(1), "continuing, as allow_state_loss asks" in caplog.text) == ([], True)
+
+
+def test_a_lost_file_of_a_run_stops_the_stream(tmp_path):
+    ledger = Ledger(LocalFolder(tmp_path), LocalFolder(tmp_path), allow_state_loss=False)
+    ledger.open(0)
+    play(ledger, tmp_path, 0, ["part-0.parquet", "part-1.parquet", ".part-0.parquet.crc", "_SUCCESS"])
+    (run_folder,) = (tmp_path / "sardonyx-once/runs").iterdir()
+    for name in (".part-0.parquet.crc", "_SUCCESS"):  # a copy of the checkpoint may lack these
+        (run_folder / name).unlink()
+    ledger.open(1)
+    (run_folder / "part-1.parquet").unlink()
+    with pytest.raises(GenerationError, match=f"{run_folder.name} are missing"):
+        ledger.open(1)

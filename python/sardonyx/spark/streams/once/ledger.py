@@ -36,6 +36,8 @@ class Run(NamedTuple):
     """A measure of the work of reading it."""
     latest_ms: int
     """The time of its newest keys."""
+    files: int = 0
+    """How many Parquet files it was written with. Spark reads a folder that has lost a file without an error."""
 
 
 def runs_to_merge(runs: Sequence[Run]) -> int:
@@ -98,6 +100,10 @@ class Ledger:
         """A name that no other attempt uses."""
         return f"{batch_id}-{uuid.uuid4().hex[:12]}"
 
+    def written(self, run_name: str, size: int, latest_ms: int) -> Run:
+        """The run that Spark has just written."""
+        return Run(run_name, size, latest_ms, self._count_files(run_name))
+
     def uri(self, run_name: str) -> str:
         """Where Spark reads and writes a run."""
         return (self._runs / run_name).uri
@@ -113,13 +119,19 @@ class Ledger:
             (self._runs / name).delete_tree()
 
     def _incomplete_folder(self, batch_id: int) -> Folder | None:
-        """The folder that lacks a run before a batch, or the rules of these runs. New rules would get other tags."""
+        """The folder that lacks keys before a batch, or the rules of these keys. New rules would get other tags."""
         if not (runs := self.before(batch_id)):
             return None
         if not {run.name for run in runs}.issubset(self._runs.plain_names()):
             return self._folder
+        for run in runs:
+            if self._count_files(run.name) < run.files:
+                return self._runs / run.name
         rules = next(self._earlier_rules(batch_id), None)
         return None if rules is None or rules in self._generations.names() else self._generations
+
+    def _count_files(self, run_name: str) -> int:
+        return sum(name.endswith(".parquet") for name in (self._runs / run_name).plain_names())
 
     def _earlier_rules(self, batch_id: int) -> Iterator[str | None]:
         """The `Generation.once_per` of each pin before a batch, newest first."""

@@ -158,7 +158,7 @@ class Suppression:
                 f"once_per: the executors have written {claimed.rows:,} keys into {self._checkpoint}, and have found "
                 f"{totals.rows:,} there. Put the checkpoint on a file system that the driver and all executors share"
             )
-        return Run(name, totals.size, judge.now_ms), totals
+        return self._ledger.written(name, totals.size, judge.now_ms), totals
 
     def _without_repeats(self, cached: DataFrame, run: Run, totals: _Totals) -> DataFrame:
         """A batch without its repeated notifications. The documents of each partition keep their order."""
@@ -184,7 +184,7 @@ class Suppression:
         keys = self._read(spark, runs).select(*KEYS.names).coalesce(_tasks(sum(run.size for run in runs)))
         with described("merging the keys of once_per", spark):
             totals = self._write(keys.mapInArrow(for_workers(judge.live), KEYS), name)
-        return [Run(name, totals.size, max(run.latest_ms for run in runs))] if totals.rows else []
+        return [self._ledger.written(name, totals.size, max(run.latest_ms for run in runs))] if totals.rows else []
 
     def _write(self, rows: DataFrame, name: str) -> _Totals:
         rows.write.parquet(self._ledger.uri(name))
