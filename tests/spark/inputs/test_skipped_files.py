@@ -9,6 +9,7 @@ import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
@@ -300,12 +301,15 @@ def test_options_that_lose_documents_are_named(spark):
         assert said(format="parquet", options={"ignoreCorruptFiles": False}) == ""
 
 
-def test_spark_connect_says_once_that_it_cannot_tell(monkeypatch, caplog):
+@pytest.mark.parametrize(("formats", "warns"), [([], True), (["kafka", "binaryFile"], True), (["kafka"], False)])
+def test_spark_connect_says_once_that_it_cannot_tell_if_it_may_read_files(monkeypatch, caplog, formats, warns):
     monkeypatch.setattr(own_readers, "is_connect", lambda _: True)
+    monkeypatch.setattr(own_readers, "connect_stream_readings", lambda _: [Mock(format=name) for name in formats])
     readers = own_readers.OwnReaders(None)
+    readers.note_stream(Mock(isStreaming=True))
     for _ in range(2):
         readers.check(None, has_ticks=False)
-    assert ["files that Spark skips are not reported" in each for each in caplog.messages] == [True]
+    assert ["files that Spark skips are not reported" in each for each in caplog.messages] == [True] * warns
 
 
 @pytest.mark.parametrize(("listed_ms", "is_replaced"), [(7_250, True), (7_000, True), (5_000, False)])

@@ -156,6 +156,7 @@ class CallbackHandler(BatchHandler):
         is_hidden = is_connect(documents.sparkSession) and not documents.isStreaming
         reads_headers = self.reads_headers and not (self.has_seen_options and is_hidden)
         self.has_seen_options |= check_readers(documents, reads_headers=reads_headers)
+        self.readers.note_stream(documents)
 
     def prepare(self, spark: SparkSession, *, has_ticks: bool) -> None:
         """Log the files that the user's readers skip."""

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.jvm.hadoop import escaped
-from sardonyx.spark.jvm.plans import FileReading, file_readings
+from sardonyx.spark.jvm.plans import FileReading, connect_stream_readings, file_readings
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import Py4JError, is_connect, require_classic
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
@@ -41,6 +41,13 @@ class OwnReaders:
     def __init__(self, checkpoint: SourceState) -> None:
         self._checkpoint = checkpoint
         self._watched: list[SkippedFiles] | None = None
+
+    def note_stream(self, documents: DataFrame) -> None:
+        """On Spark Connect only the client sees the sources. A stream that reads no files needs no check."""
+        if documents.isStreaming and is_connect(documents.sparkSession):
+            formats = {reading.format.lower() for reading in connect_stream_readings(documents)}
+            if formats and formats.isdisjoint(FILE_SOURCES):
+                self._watched = []
 
     def check(self, spark: SparkSession, *, has_ticks: bool) -> None:
         """Log what Spark skips, or that the query's plan is not accessible. It does nothing outside a stream."""
