@@ -19,7 +19,6 @@ ELSEWHERE = {
     ("guides/routing.md", "Publish and subscribe at a site"): "tests/routing/kafka/test_sites.py",
     ("guides/delivery.md", "Receive notifications by webhook"): "tests/service/test_page.py",
     ("guides/service.md", "Generate a client"): "tests/service/api/clients/test_generated.py",
-    ("guides/spark-production.md",): "tests/spark/test_stream_example.py",
     ("guides/connectors.md",): "tests/service/connectors/test_example.py",
     ("guides/public-alerts.md",): "tests/console/test_forms.py",
 }

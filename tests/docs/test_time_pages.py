@@ -33,10 +33,8 @@ def test_the_service_reports_the_missing_reply(tmp_path: Path) -> None:
 
 
 def test_the_pipeline_with_deadlines_is_valid() -> None:
-    given = yaml.safe_load(
-        dict(manual.blocks(manual.read("guides/spark-joins.md", "Fire deadlines in a Spark stream")))["yaml"]
-    )
-    assert pytest.importorskip("sardonyx.spark").PipelineSettings(**given).joins.grace.total_seconds() == 30
+    given = yaml.safe_load(dict(manual.blocks(manual.read("guides/spark-pipelines.md", "Join documents")))["yaml"])
+    assert pytest.importorskip("sardonyx.spark").PipelineSettings(**given).joins.timestamps == {"shop": "/*/@at"}
 
 
 def test_the_pipeline_with_fields_is_valid(tmp_path, monkeypatch) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import runpy
 import shutil
 import subprocess
@@ -118,10 +117,3 @@ def test_bursts(shared, tmp_path):
     found = json.loads((tmp_path / "found.json").read_bytes())
     assert found.pop("types").items() >= {"sent": "timestamp", "significance": "decimal(8,2)"}.items()
     assert found == expected
-
-
-def test_the_guide_to_a_production_stream_quotes_its_job():
-    guide = (EXAMPLES.parent / "docs/guides/spark-production.md").read_text()
-    excerpts = re.findall(r"```python\n# not run here.*?\n(.*?)```", guide, re.DOTALL)
-    job = (EXAMPLES / "stream/job.py").read_text()
-    assert [excerpt in job for excerpt in excerpts] == [True, True]

@@ -21,6 +21,6 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
         for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
         if "\nfrom pyspark.sql import" in page.read_text()
     ]
-    assert {"tutorial", "spark", "spark-streams", "spark-from-table"} <= {Path(page).stem for page in pages}
+    assert {"tutorial", "spark", "spark-streams", "spark-pipelines"} <= {Path(page).stem for page in pages}
     assert str(ROOT / "README.md") in pages
     run_on_spark(pages, tmp_path)

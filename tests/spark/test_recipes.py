@@ -1,4 +1,4 @@
-"""The functions of docs/guides/spark-recipes.md, as printed, on real topics and in a stream."""
+"""The recipes of the guides to Spark, as printed, on real topics and in a stream."""
 
 import uuid
 from collections import Counter
@@ -11,15 +11,14 @@ from sardonyx.spark import match_each_batch, matcher
 from tests.support import manual
 from tests.support.kafka_admin import Administrator
 
-PAGE = "guides/spark-recipes.md"
-ROUTING = "Route records between topics"
-SPLITTING = "Split a message with several events before a join"
+ROUTING = ("guides/spark-streams.md", "Route records between topics")
+SPLITTING = ("guides/spark-joins.md", "Split a message with several events before a join")
 
 
 def test_records_are_routed_with_their_keys_and_headers(spark_with_kafka, cluster, tmp_path):
     admin, prefix = Administrator(cluster[0]), uuid.uuid4().hex
     targets = ("priority", "export", "unmatched", "failed")
-    text = manual.read(PAGE, ROUTING).replace("localhost:9092", cluster[0])
+    text = manual.read(*ROUTING).replace("localhost:9092", cluster[0])
     for name in ("orders", *targets):  # other tests share this Kafka
         for quoted in (f"'{name}'", f'"{name}"', f'"{name}/'):
             text = text.replace(quoted, f"{quoted[0]}{prefix}-{quoted[1:]}")
@@ -52,7 +51,7 @@ def test_records_are_routed_with_their_keys_and_headers(spark_with_kafka, cluste
 
 def test_a_record_with_an_undecided_subscription_is_never_unmatched(spark):
     names = {}
-    exec(manual.code(manual.read(PAGE, ROUTING), "python")[0], names)
+    exec(manual.code(manual.read(*ROUTING), "python")[0], names)
     failing = Subscription("export/number", "for $o in /order return xs:integer($o/@country)", language="xquery")
     names["matches"] = matcher([Subscription("priority/big", "/order[@total > 100]"), failing])
     rows = names["route"](names["records"].where("offset < 2")).selectExpr("string(key)", "topic").collect()
@@ -61,7 +60,7 @@ def test_a_record_with_an_undecided_subscription_is_never_unmatched(spark):
 
 def test_split_events_are_joined_in_a_table_and_in_a_stream(spark, tmp_path):
     names = {"spark": spark}
-    exec("".join(manual.code(manual.read(PAGE, SPLITTING), "python")), names)
+    exec("".join(manual.code(manual.read(*SPLITTING), "python")), names)
     messages, split, columns, times = (names[name] for name in ("messages", "split", "columns", "times"))
     answered = Subscription("answered", "/sent[@item->a] FOLLOWED BY{a = b, 1 h} /ack[@item->b]", language="xscl")
     subscriptions = [names["lost"], answered]

@@ -2,12 +2,14 @@
 
 import json
 import os
+import random
 import re
 import signal
 import subprocess
 import sys
 import time
 import uuid
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pyarrow.parquet as pq
@@ -61,11 +63,7 @@ def run_until(folder, step):
 def test_the_kafka_writer_replaces_write(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("notifications")
-    followed, _from_kafka = blocks(
-        manual.read("guides/spark-streams.md", "Follow subscriptions that change"),
-        "python",
-        servers,
-    )
+    (followed,) = blocks(manual.read("guides/spark-streams.md", "Follow subscriptions that change"), "python", servers)
     (to_kafka,) = blocks(manual.read("guides/spark-streams.md", "Write results exactly once"), "python", servers)
     # The last line of the example reads the files of its own `write`.
     stream = followed[: followed.rindex("print(")].replace("\neach = ", f"\n{to_kafka}\neach = ")
@@ -76,10 +74,37 @@ def test_the_kafka_writer_replaces_write(servers, tmp_path):
     assert record.key().decode() == row["notification_id"]
 
 
+def test_missing_replies_are_reported_once_from_dirty_topics(servers, tmp_path):
+    admin = Administrator(servers)
+    admin.create("orders", "confirmations", "alarms", partitions=2)
+    section = manual.read("guides/spark-joins.md", "Report missing replies from Kafka")
+    (tmp_path / "unconfirmed.yaml").write_text(blocks(section, "yaml", servers)[0])
+    orders = [f'<order id="{number}" at="2026-05-04T09:{number:02}:00Z"/>' for number in range(40)]
+    orders += [*orders[:12], "<order", '<order id="undated"/>']
+    hours = {number: 11 if number == 7 else 9 for number in range(40) if number % 10}
+    replies = [f'<confirmation order="{number}" at="2026-05-04T{hour:02}:50:00Z"/>' for number, hour in hours.items()]
+    replies.append('<confirmation order="unknown" at="2026-05-04T12:00:00Z"/>')
+    for topic, payloads in (("orders", orders), ("confirmations", replies)):
+        random.Random(0).shuffle(payloads)
+        admin.send(topic, [(str(number), payload) for number, payload in enumerate(payloads)])
+    (program,) = blocks(section, "python", servers)
+    process = start(tmp_path, "-c", program)
+    while not (tmp_path / "alarm-state/commits/0").exists():
+        assert process.poll() is None, (tmp_path / "errors").read_text()[-3000:]
+        time.sleep(1)
+    os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
+    alarms = [json.loads(record.value()) for record in admin.read("alarms")]
+    assert sorted(int(re.search(r'id="(\d+)"', alarm["result"])[1]) for alarm in alarms) == [0, 7, 10, 20, 30]
+    assert {datetime.fromisoformat(alarm["due"]).astimezone(UTC).hour for alarm in alarms} == {10}
+    assert pq.read_table(tmp_path / "broken")["kind"].to_pylist() == ["not_well_formed"]
+    assert pq.read_table(tmp_path / "late-or-undated").num_rows == 1
+
+
 def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("alerts")
-    text = manual.read("guides/spark-pipelines.md", "Run a pipeline without code", "Choose the source")
+    text = manual.read("guides/spark-pipelines.md", "Follow new documents", "Choose the source")
     whole, *_, source = map(yaml.safe_load, blocks(text, "yaml", servers))
     (tmp_path / "pipeline.yaml").write_text(yaml.safe_dump(whole | source))
     (tmp_path / "subscriptions.yaml").write_text("- {id: big, query: '/order[@total > 100]'}\n")

@@ -37,10 +37,9 @@ print(spark.read.parquet("matched").count(), spark.read.parquet("out").where("er
 """
 
 
-@pytest.mark.parametrize("page", ["spark.md", "spark-streams.md"])
-def test_the_manual_advises_the_options_of_pipelines(page):
-    (advised,) = re.findall("^PARQUET = (.*)$", manual.read(f"guides/{page}"), re.MULTILINE)
-    assert advised == repr(_PARQUET_OPTIONS).replace("'", '"')
+def test_the_manual_advises_the_options_of_pipelines():
+    section = manual.read("reference/spark.md", "Memory for large documents")
+    assert dict(re.findall(r"^(parquet\.\S+) +(\S+)$", section, re.MULTILINE)) == _PARQUET_OPTIONS
 
 
 @pytest.mark.spark
