@@ -54,6 +54,12 @@ def test_an_element_of_another_vocabulary_is_no_new_version(draft):
     assert "namespace" not in message
 
 
+def test_a_document_of_another_format_is_still_named(draft):
+    blank, rescued = messages([order(), order("urn:shop:2"), "<html><body>502</body></html>"], draft)
+    assert blank.startswith("2 documents have none of the fields")
+    assert "<order> is in the namespace 'urn:shop:2'" in rescued
+
+
 def test_a_batch_gives_one_warning_too(draft):
     with pytest.warns(UserWarning, match="<order> is in the namespace 'urn:shop:2'") as caught:
         Broker().match_batch([order("urn:shop:2")], fields=draft)

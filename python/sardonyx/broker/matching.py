@@ -154,7 +154,7 @@ class BrokerMatching(BrokerInternals):
             has_unseen_fields = bool(tally.unseen)
             for warning in tally.warnings():
                 warn(warning, stacklevel=2)
-            if has_unseen_fields and (change := tally.namespace_change()) and change.is_root:
+            if has_unseen_fields and (change := tally.namespace_change()) and change.explains_missing_fields:
                 warn(f"the values of documents were rescued: {change}", stacklevel=2)
             report.rescued_paths.update(tally.rescued_paths(None))
         return report

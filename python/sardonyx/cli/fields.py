@@ -45,7 +45,7 @@ def _one_array(_context: click.Context, _parameter: click.Parameter, names: tupl
 FIELD = click.option(
     "-f", "--field", "field_specs", multiple=True, callback=_specs, metavar="NAME[:TYPE]=PATH",
     help="Read a typed value from each document, such as 'total:decimal(12,2)=/order/total'. The default type is "
-    "string; docs/guides/typed-columns.md lists the others. May be repeated.",
+    "string; docs/reference/documents.md lists the others. May be repeated.",
 )  # fmt: skip
 FIELDS_FILE = click.option(
     "--fields", "fields_path", type=click.Path(exists=True, dir_okay=False, path_type=Path), metavar="FILE",

@@ -23,7 +23,8 @@ class NamespaceChange(NamedTuple):
     prefix: str
     """The prefix of the step in the fields."""
     bound_uris: Sequence[str]
-    is_root: bool
+    explains_missing_fields: bool
+    """Whether it is the root element, and no rescued path has a root of another name."""
     path: str
     """The rescued path that shows the change."""
 
@@ -37,7 +38,7 @@ class NamespaceChange(NamedTuple):
 
 
 def find_change(
-    columns: Sequence[Field], namespaces: Mapping[str, Sequence[str]], rescued_paths: Iterable[str]
+    columns: Sequence[Field], namespaces: Mapping[str, Sequence[str]], rescued_paths: Sequence[str]
 ) -> NamespaceChange | None:
     """The change in the first path that has one.
 
@@ -48,6 +49,7 @@ def find_change(
     for steps in paths:
         for depth, step in enumerate(steps, 1):
             expected.setdefault(_local_names(steps[:depth]), set()).add(step["prefix"] or "")
+    roots = {root["local"] for path in rescued_paths if (root := _STEP.match(path))}
     for path in rescued_paths:
         steps = list(_STEP.finditer(path))
         for depth, step in enumerate(steps, 1):
@@ -60,7 +62,7 @@ def find_change(
                 continue
             for prefix, bound in bindings.items():
                 if depth == 1 or _DIGITS.sub("", uris[0]) in {_DIGITS.sub("", uri) for uri in bound}:
-                    return NamespaceChange(step["local"], uris[0], prefix, bound, depth == 1, path)
+                    return NamespaceChange(step["local"], uris[0], prefix, bound, depth == len(roots) == 1, path)
             break
     return None
 

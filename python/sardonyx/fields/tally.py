@@ -149,7 +149,7 @@ class FieldTally:
         """The cause, if values were rescued because the documents have another namespace than the fields."""
         if self._ignores_namespaces or not self.rescued_values:
             return None
-        return find_change(self._columns, self._namespaces, (path for path, _ in self.rescued_paths(_TELLING_PATHS)))
+        return find_change(self._columns, self._namespaces, [path for path, _ in self.rescued_paths(_TELLING_PATHS)])
 
     def rescued_summary(self, remedy: str = DRAFT_AGAIN) -> str | None:
         """A sentence on the rescued values for the end of a run; None if there are none."""
@@ -187,7 +187,7 @@ class FieldTally:
         if self._documents < least:
             return []
         unseen, self.unseen = {each.names: each for each in self.unseen}, []
-        if (unseen or self._blank) and (change := self.namespace_change()) and change.is_root:
+        if (unseen or self._blank) and (change := self.namespace_change()) and change.explains_missing_fields:
             return []  # `rescued_summary` names the cause
         where = where or ("no document" if is_complete else "no document of a batch")
         messages = []
