@@ -47,7 +47,7 @@ class TaskBatches:
             else:
                 yield batch
 
-    def split(self, batch: TaskBatch, failed_rows: Iterable[int]) -> dict[int, Iterable[Run]]:
+    def split(self, batch: TaskBatch, failed_rows: Iterable[int]) -> Mapping[int, Iterable[Run]]:
         """The documents of each failed row that is a concatenated file."""
         if (whole := self._documents.whole_files) is None:
             return {}
