@@ -340,3 +340,9 @@ def test_no_transfer_is_spent_twice_in_random_books(settler):
 )
 def test_the_keys_of_a_ledger_lose_no_mention(name, remittance):
     assert mentions([name], [remittance]) == {remittance: [name]}
+
+
+def test_a_reference_of_several_words_logs_no_warning_about_the_join(caplog):
+    name = Name("Rent Mill Lane", True)
+    assert mentions([name], [Remittance((name.text,))]) == {Remittance((name.text,)): [name]}
+    assert caplog.messages == []

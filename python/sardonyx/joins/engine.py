@@ -170,6 +170,8 @@ class JoinEngine:
         """The warnings about subscriptions. A runner that shows these to their owners takes them out."""
         self.for_operator: dict[str, str] = {}
         """A subject for each kind of warning about streams. A runner that shows these to its operator removes them."""
+        self.logs_warnings = True
+        """False for a join that no user has written, and whose warnings nobody could act on."""
         self._state = new_state({**settings, "cost_limit": cost_limit})
         self._warnings = WarningLog()
 
@@ -481,7 +483,8 @@ class JoinEngine:
         return output
 
     def _warn(self, warnings: Sequence[JoinWarning]) -> None:
-        self._warnings.add(Counter(warnings))
+        if self.logs_warnings:
+            self._warnings.add(Counter(warnings))
         self.for_owners.update(each for each in warnings if each.kind in _FOR_OWNERS)
         self.for_operator.update(each for each in warnings if each.kind in TIME_WARNINGS)
 

@@ -39,6 +39,7 @@ def mentions(names: Collection[Name], remittances: Iterable[Remittance]) -> dict
         return {}
     broker = QuietBroker()
     broker.register("mentions", _JOIN, language="xscl")
+    broker.joins.logs_warnings = False
     payloads = [*map(_name_as_xml, asked), *map(_remittance_as_xml, candidates)]
     report = broker.publish_many(Document(str(number), text, None, _TIME) for number, text in enumerate(payloads))
     for letter in report.dead_letters:
