@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -12,7 +14,7 @@ from pydantic import TypeAdapter
 from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import DeadLetter, Notification, join_fields
 
-__all__ = ["Details", "Outage", "OutageCause", "Unpaid", "UnpaidReason", "plain_details"]
+__all__ = ["Details", "Outage", "OutageCause", "Unpaid", "UnpaidReason", "digest_of_key", "plain_details"]
 
 OutageCause = Literal[
     "down", "failing", "paused", "backlog", "bypassed", "refused", "rebuilt", "lost", "overtaken", "unpublished"
@@ -114,6 +116,8 @@ class Details:
     caveat: str | None = None
     """A plain sentence that people read in place of the uncertainty, if earlier payments were not seen."""
     unpaid: Unpaid | None = None
+    key_digest: str | None = None
+    """For a total, `digest_of_key`. It identifies the key also if `key` is missing or shortened."""
 
     @property
     def is_uncertain(self) -> bool:
@@ -131,6 +135,11 @@ class Details:
 
 
 _DETAILS = TypeAdapter(Details)
+
+
+def digest_of_key(key: Sequence[str | None]) -> str:
+    """A short hash of the `Notification.key` of a total."""
+    return hashlib.blake2b(json.dumps(list(key)).encode(), digest_size=12).hexdigest()
 
 
 def plain_details(

@@ -127,12 +127,15 @@ def test_a_stream_may_state_its_time_in_the_documents(rig):
 
 
 @pytest.mark.parametrize("change", ["higher limit and back", "suspension", "pause during the replay"])
-def test_a_key_that_has_stayed_past_the_limit_is_not_reported_again(past, stepwise, change):
+@pytest.mark.parametrize("kind", ["default result", "SELECT", "long key"])
+def test_a_key_that_has_stayed_past_the_limit_is_not_reported_again(past, stepwise, change, kind):
+    query = f"SELECT <high/> FROM {SPENT}" if kind == "SELECT" else SPENT
+    card = "a" * 500 if kind == "long key" else "a"
     past.start()
-    send(past, spent("p1", "a", 2000))
+    send(past, spent("p1", card, 2000))
     past.idle(9)
-    send(past, spent("p2", "a", 1))
-    past.subscribe(SPENT)
+    send(past, spent("p2", card, 1))
+    past.subscribe(query)
     while not past.told():
         assert past.service.stages.joins.rebuild()
     if change == "pause during the replay":
@@ -144,18 +147,18 @@ def test_a_key_that_has_stayed_past_the_limit_is_not_reported_again(past, stepwi
         past.service.stages.publishing.refresh()
     else:
         totals(past)
-        past.subscribe(SPENT.replace("1000", "5000"))
+        past.subscribe(query.replace("1000", "5000"))
         totals(past)
     past.idle(30)
-    send(past, spent("p3", "a", 1))
+    send(past, spent("p3", card, 1))
     past.idle(30)
     if change == "higher limit and back":
-        past.subscribe(SPENT)
+        past.subscribe(query)
     else:
         editing.resume(past.account, "watch")
     totals(past)
     past.idle(WAIT)
-    assert totals(past) == [("p2", "2001")]
+    assert totals(past) == [("p2", None if kind == "SELECT" else "2001")]
 
 
 @for_both_owners

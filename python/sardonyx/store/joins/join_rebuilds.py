@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sardonyx.model import Document, from_microseconds, to_microseconds
 from sardonyx.store import tables
 from sardonyx.store.db.database import may_rebuild
-from sardonyx.store.details import Details
+from sardonyx.store.details import Details, digest_of_key
 from sardonyx.store.joins import reported_requests
 from sardonyx.store.status import IS_PAUSED
 from sardonyx.subscriptions.tabular import FIELDS
@@ -72,18 +72,18 @@ class Inclusion(NamedTuple):
 
     time_us: int
     former: Extent
-    """What the join had until then."""
+    """The documents that the join had until then."""
 
 
 class Notified(NamedTuple):
-    """What the log has of a join."""
+    """The logged notifications of a join."""
 
     requests: set[str]
     """The ids of the requests that were reported absent."""
     documents: dict[str, int | None]
     """By the id of each notification, the number of its document."""
-    totals_us: dict[tuple[str | None, ...], int]
-    """By key, the time of the latest reported total. The log lacks the key of a result that `SELECT` has built."""
+    totals_us: dict[str, int]
+    """By `digest_of_key`, the time of the latest reported total."""
 
 
 def request(connection: sa.Connection, names: Sequence[str], *, are_new: bool = False) -> None:
@@ -135,7 +135,7 @@ def include(connection: sa.Connection, name: str, new_samples: Collection[int], 
 
 
 def inclusion_of(rebuild: Any) -> Inclusion | None:
-    """For a row of `due`, what `include` has recorded; None if the rebuild has another cause."""
+    """For a row of `due`, the record of `include`; None if the rebuild has another cause."""
     if rebuild.former is None or (inclusion := json.loads(rebuild.former).get("inclusion")) is None:
         return None
     time_us, began_us, lacked = inclusion
@@ -278,13 +278,13 @@ def notified(connection: sa.Connection, rebuild: Any, first_document: int, *, is
     query = sa.select(*_notification["notification_id", "document_id", "document", "details"]).where(is_wanted)
     requests = reported_requests.ids_from(connection, rebuild.subscription, first_document)
     notifications = {}
-    totals_us: dict[tuple[str | None, ...], int] = {}
+    totals_us: dict[str, int] = {}
     for name, document_id, number, text in connection.execute(query.filter_by(subscription_id=rebuild.subscription_id)):
         details = None if text is None else Details.of(text)
         if details is not None and details.kind == "absence" and (details.document or first_document) >= first_document:
             requests.add(document_id)
         if details is not None and details.kind == "total" and details.due is not None:
-            key = tuple((details.key or {}).values())
+            key = details.key_digest or digest_of_key(list((details.key or {}).values()))
             due_us = to_microseconds(details.due)
             totals_us[key] = max(due_us, totals_us.get(key, due_us))
         notifications[name] = number

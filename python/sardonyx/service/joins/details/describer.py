@@ -34,7 +34,7 @@ from sardonyx.service.joins.time.read_order import ReadOrder
 from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.service.summaries.wording import Key, Wording
 from sardonyx.settings import JoinSettings
-from sardonyx.store.details import Details, Outage
+from sardonyx.store.details import Details, Outage, digest_of_key
 from sardonyx.store.joins.lookup import UNTIMED, JoinLookup, Missed
 from sardonyx.store.joins.orphans import NO_PUBLISHER
 from sardonyx.store.lookup import Lookup
@@ -327,7 +327,8 @@ class Describer:
         details = Details(kind, due, window_seconds=window, document=number, stream=stream or None)
         if kind == "total":
             key, totals = _key_and_totals(notification.result)
-            return replace(details, key=key or None, total=next(iter(totals), None) or None)
+            total = next(iter(totals), None) or None
+            return replace(details, key=key or None, total=total, key_digest=digest_of_key(notification.key))
         return details
 
     def _add_outages(

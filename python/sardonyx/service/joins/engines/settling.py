@@ -9,6 +9,7 @@ from typing import NamedTuple
 from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.rebuilt import FOREVER_US, Key, Settled
 from sardonyx.model import to_microseconds
+from sardonyx.store.details import digest_of_key
 
 __all__ = ["EditTimes", "PastResults", "Result", "fire_all", "settle_absences", "settle_others"]
 
@@ -46,8 +47,8 @@ class PastResults(NamedTuple):
     """The ids of the notifications in the log."""
     until_us: int
     """`Settled.until_us`."""
-    reported_us: Mapping[Key, int]
-    """By key, the time of the latest total in the log."""
+    reported_us: Mapping[str, int]
+    """By `digest_of_key`, the time of the latest total in the log."""
 
     def silent_keys(self) -> set[Key]:
         """The keys with a result that notifies nobody."""
@@ -66,7 +67,7 @@ class PastResults(NamedTuple):
             for key, result in last.items()
             if result.time_us > self.until_us
             or result.notification_id in self.logged
-            or result.time_us <= self.reported_us.get(key, -FOREVER_US)
+            or result.time_us <= self.reported_us.get(digest_of_key(key), -FOREVER_US)
         }
 
     def lasting_ids(self, now_us: int) -> dict[Key, str]:
