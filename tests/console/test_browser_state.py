@@ -2,6 +2,7 @@
 
 import requests
 from selenium.webdriver.support.select import Select
+from selenium.webdriver.support.wait import WebDriverWait
 
 from sardonyx.profiles import Profile
 from tests.service.documents.conftest import invoice
@@ -44,3 +45,28 @@ def test_a_browser_keeps_its_zone_and_its_files_and_makes_one_key(browser, tmp_p
         keys = requests.get(service.url + "/v1/keys", headers=service.headers).json()
         assert [key["name"] for key in keys].count("app") == 1
         assert [error for error in browser.errors() if "422" not in error] == []
+
+
+def test_a_form_outlasts_the_end_of_its_session(browser, tmp_path):
+    driver = browser.driver
+    with serving(tmp_path) as service:
+        browser.open(service.sign_in)
+        browser.open(service.url + "/keys")
+        browser.find("#name").send_keys("app")
+        browser.find("input[value=read]").click()
+        driver.delete_cookie("sardonyx")
+        browser.find("#new button").click()
+        browser.wait_for("your input is not saved yet")
+        tab = driver.current_window_handle
+        browser.find("#key").send_keys(service.headers["Authorization"].split()[-1])
+        browser.find("button.main").click()
+        WebDriverWait(driver, 10).until(lambda _: driver.get_cookie("sardonyx"))
+        (other,) = set(driver.window_handles) - {tab}
+        driver.switch_to.window(other)
+        driver.close()
+        driver.switch_to.window(tab)
+        browser.find("#send-again").click()
+        browser.wait_for("Copy the new API key")
+        keys = requests.get(service.url + "/v1/keys", headers=service.headers).json()
+        assert [key["name"] for key in keys].count("app") == 1
+        assert [error for error in browser.errors() if "401" not in error] == []

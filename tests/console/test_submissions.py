@@ -186,6 +186,14 @@ def test_input_outlasts_a_failure_of_the_database(site, monkeypatch):
     assert "python" in admin.read("/")
 
 
+@pytest.mark.parametrize(("sender_site", "is_offered"), [("same-origin", True), ("cross-site", False)])
+def test_only_a_form_of_the_console_is_offered_again_after_signing_in(site, sender_site, is_offered):
+    site.start()
+    headers = {"Authorization": "", "Accept": "text/html", "Sec-Fetch-Site": sender_site}
+    response = site.client.post("/keys", data={"name": "app"}, headers=headers)
+    assert (response.status_code, "Send your input again" in response.text) == (401, is_offered)
+
+
 def test_a_ticket_leads_to_no_other_site(site):
     admin = Visitor(site, site.start().key)
     response = admin.post("/keys", name="app", scopes="read", form_ticket=f"{32 * '0'} 1-1 //example.org/")

@@ -20,6 +20,7 @@ __all__ = ["refusal_page", "router"]
 
 _LOCAL_PATH = re.compile(r"/(?![/\\])[!-~]{0,2000}")
 _USED = "This link has expired or was already used. Ask for a new one, or sign in with an API key."
+_SIGNED_OUT = "You are signed out. To keep your input, sign in in another tab, and then continue here."
 
 
 def refusal_page(pages: Pages, request: Request, problem: Problem) -> Response:
@@ -27,7 +28,13 @@ def refusal_page(pages: Pages, request: Request, problem: Problem) -> Response:
     if problem.status_code != 401:
         return pages.problem(request, problem)
     if "hx-request" in request.headers:
-        return pages.problem(request, Problem(401, problem.kind, "You are signed out. Reload the page."))
+        return pages.problem(request, Problem(401, problem.kind, _SIGNED_OUT))
+    if request.method == "POST":
+        try:
+            require_own_page(request.headers)
+        except Problem:
+            return _form(pages, request, 401)
+        return _form(pages, request, 401, holds_input=True)
     path = request.scope.get("raw_path", b"/").decode("latin-1")
     path = path.removeprefix(request.scope.get("app_root_path") or "") or "/"
     if request.query_params and "key" not in request.query_params:
@@ -35,8 +42,18 @@ def refusal_page(pages: Pages, request: Request, problem: Problem) -> Response:
     return _form(pages, request, 401, target=path if request.method == "GET" else "/")
 
 
-def _form(pages: Pages, request: Request, status: int, error: str | None = None, target: str = "/") -> Response:
-    response = pages.public("sign-in.html", status=status, error=error, target=target, is_local=is_only_here(request))
+def _form(
+    pages: Pages,
+    request: Request,
+    status: int,
+    error: str | None = None,
+    target: str = "/",
+    *,
+    holds_input: bool = False,
+) -> Response:
+    """With `holds_input`, the page answers a refused form, which the browser sends again on a reload, files too."""
+    values = {"error": error, "target": target, "holds_input": holds_input, "is_local": is_only_here(request)}
+    response = pages.public("sign-in.html", status=status, **values)
     if status == 401:
         response.headers["WWW-Authenticate"] = "Bearer"
     return response

@@ -8,6 +8,9 @@ addEventListener("pageshow", ({ persisted }) => {
   }
 });
 
+// The page that answers a form was fetched by sending that form, so a reload sends it again.
+document.getElementById("send-again")?.addEventListener("click", () => location.reload());
+
 // With another stream, the server chooses one of its documents.
 document.querySelector("#try #stream")?.addEventListener("input", () => {
   document.getElementById("document").selectedIndex = -1;
