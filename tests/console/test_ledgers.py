@@ -23,7 +23,7 @@ from tests.console.settling import CAMT, UBL
 from tests.service.channels.alerts import until
 from tests.service.channels.conftest import mailbox
 from tests.service.documents.conftest import exported, names, upload
-from tests.service.tenants.conftest import on_both, site
+from tests.service.tenants.conftest import ROOMY, on_both, site
 
 __all__ = ["books", "mailbox", "site"]
 
@@ -268,6 +268,38 @@ def test_a_tenant_is_paid_only_by_the_statements_that_it_may_read(books, site):
     books.operator.ok("DELETE", "/v1/tenants/stranger")
     books.wait()
     assert count(books, tables.ledger) == 1
+
+
+@on_both
+@pytest.mark.parametrize("remedy", ["higher quota", "removal"])
+def test_a_tenants_rules_stop_at_its_quota_and_then_lose_nothing(books, site, remedy):
+    def set_quota(size):
+        books.operator.ok("PUT", "/v1/tenants/acme", tenant | {"quotas": ROOMY | {"backlog_bytes": size}})
+
+    tenant = {"streams": list(STREAMS), "publish_streams": list(STREAMS)}
+    books.start()
+    books.become("acme")
+    books.save()
+    books.save(name="second", window=999)
+    set_quota(20_000)
+    books.send(*(f"R-{number}" for number in range(5)))
+    books.wait()
+    assert "backlog_bytes" not in books.user.get("/health")
+    books.send(*(f"R-{number}" for number in range(5, 20)))
+    books.wait()
+    books.pay("R-0")
+    books.wait(31)
+    assert "quotas.backlog_bytes allows 20,000" in books.user.get("/health")
+    assert (books.reported(), count(books, tables.ledger_entry)) == ([], 20 + 5)
+    with site.service.store.reading() as connection:
+        assert connection.scalars(sa.select(tables.document.c.number).where(heads.is_unread("camt"))).all() == []
+    if remedy == "removal":
+        books.user.ok("DELETE", "/v1/subscriptions/second")
+    else:
+        set_quota(50_000)
+    books.wait()
+    assert sorted(books.reported()) == sorted(f"R-{number}" for number in range(1, 20))
+    assert "backlog_bytes" not in books.user.get("/health")
 
 
 @on_both

@@ -90,7 +90,8 @@ class Quotas(Settings, frozen=True):
         le=2**50,
         description="Notifications that its endpoints have not received, with the documents that these keep past "
         "`keep_days`. Beyond it, the oldest are deleted, and their endpoints get a `gap`. Its joins may keep as many "
-        "bytes of documents past `keep_days`, and lose the oldest beyond that.",
+        "bytes of documents past `keep_days`, and lose the oldest beyond that. Its rules for missing payments may "
+        "store as many bytes of balances, and stop beyond that.",
     )
     buffered_bytes: int = Field(
         default=16 * _MIB,

@@ -7,7 +7,8 @@
 - `reading.py` reads the facts from a document.
 - `ledger.py` adds new facts to a rule's ledger, and settles the facts that they are linked with (`links.py`).
 - `reports.py` writes the notifications of the invoices that are due.
-- `keeper.py` keeps the ledgers of all rules current, and says when their deadlines must wait.
+- `keeper.py` keeps the ledgers of all rules current, and says when their deadlines must wait. `quota.py` bounds
+  the ledgers of a tenant.
 - `opening.py` decides which stored invoices a new rule watches, and takes over from a rule that ran as a join.
 - `preview.py` settles the newest stored documents for a draft, and `views.py` reads the balances for pages.
 """

@@ -11,15 +11,17 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
-from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError, UnknownSubscriptionError
+from sardonyx.errors import InvalidFieldError, QuotaError, SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.joins import OpenDeadlines, Pending, SourceProgress
 from sardonyx.service.rules.invoices.ledger import Ledger
 from sardonyx.service.rules.invoices.opening import former_second_alerts, include, left_out, opening, without_join
 from sardonyx.service.rules.invoices.preview import preview
+from sardonyx.service.rules.invoices.quota import LedgerSizes
 from sardonyx.service.rules.invoices.reports import report
 from sardonyx.service.rules.queries import payment_rule_in
+from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
@@ -51,7 +53,12 @@ class LedgerKeeper:
         self._refreshing = threading.Lock()
         self._ledgers: dict[int, Ledger] = {}
         self._rules: dict[int, SavedRule] = {}
-        """Also those that cannot run."""
+        """It includes the rules that cannot run."""
+        self._owners: dict[int, Owner] = {}
+        """The owner of each rule, as it was when the rule was loaded."""
+        self._by_prefix: dict[str, list[int]] = {}
+        """The numbers of each account's rules."""
+        self._sizes = LedgerSizes(self._store)
         self._version: int | None = None
         self._joins: dict[int, SavedRule] = {}
         """The rules that an earlier release has written as joins, until they are saved again."""
@@ -122,14 +129,19 @@ class LedgerKeeper:
             owner_of = self._stages.tenants.owner_of
             outdated = {
                 number
-                for number, ledger in self._ledgers.items()
-                if ledger.account.owner is not owner_of(ledger.saved.subscription_id)
+                for number, saved in self._rules.items()
+                if self._owners.get(number) is not owner_of(saved.subscription_id)
             }
             if version == self._version and not outdated:
                 return
             with self._store.reading() as connection:
                 rules = {rule.number: rule for rule in heads.saved_rules(connection, self._version or 0, self._rules)}
                 stored = heads.heads(connection)
+            owners = {number: owner_of(saved.subscription_id) for number, saved in rules.items()}
+            by_prefix: dict[str, list[int]] = {}
+            for number, owner in owners.items():
+                by_prefix.setdefault(owner.scope.prefix, []).append(number)
+            self._by_prefix = by_prefix
             ledgers = {}
             for number, saved in rules.items():
                 ledger = self._ledgers.get(number)
@@ -145,7 +157,9 @@ class LedgerKeeper:
             for number in stored.keys() - rules.keys():
                 with self._store.writing() as connection:
                     heads.delete(connection, number, version)
+                self._sizes.forget(number)
             self._ledgers = ledgers
+            self._owners = owners
             self._rules = rules
             self._version = version
 
@@ -172,13 +186,17 @@ class LedgerKeeper:
                 with self._store.writing() as connection:
                     begin(connection)
                     head = heads.head_of(connection, saved.number)
+            self._require_room(account)
             reporter.end("subscription-warning", cause="ledger")
-            return None if head is None else Ledger(account, saved, known, rule, head)
+            return None if head is None else Ledger(account, saved, known, rule, head, self._sizes)
         except DisplacedError:
             raise
         except SardonyxError as error:
             self._report_failure(saved, error)
         return None
+
+    def _require_room(self, account: Account) -> None:
+        self._sizes.require_room(self._by_prefix.get(account.scope.prefix, ()), account.quotas)
 
     def _report_failure(self, saved: SavedRule, error: SardonyxError) -> None:
         text = f"It keeps no balances of invoices: {error}"
@@ -240,6 +258,13 @@ class LedgerKeeper:
         has_more = False
         errors = []
         for ledger in self._ledgers.values():
+            try:
+                self._require_room(ledger.account)
+            except QuotaError:
+                with self._refreshing:  # `_load` stops it, and tells its owner
+                    self._owners.pop(ledger.saved.number, None)
+                has_more = True
+                continue
             try:
                 with _charged(ledger.account), ledger.lock:
                     has_more |= ledger.advance(up_to) or self._fire(ledger, moment)

@@ -17,6 +17,7 @@ from sardonyx.service.rules.invoices.balances import settle
 from sardonyx.service.rules.invoices.bookings import Place
 from sardonyx.service.rules.invoices.facts import Claim, Fact, fact_of, json_of
 from sardonyx.service.rules.invoices.outcome import Balance
+from sardonyx.service.rules.invoices.quota import LedgerSizes
 from sardonyx.service.rules.invoices.reading import Reader, terms_of
 from sardonyx.service.rules.rule import Rule
 from sardonyx.store import completeness
@@ -42,7 +43,9 @@ class Ledger:
     Hold `lock` for each call.
     """
 
-    def __init__(self, account: Account, saved: SavedRule, known: StoredSubscription, rule: Rule, head: Head) -> None:
+    def __init__(
+        self, account: Account, saved: SavedRule, known: StoredSubscription, rule: Rule, head: Head, sizes: LedgerSizes
+    ) -> None:
         """`account` is the rule's owner. Raises `SubscriptionError`."""
         assert rule.replies
         self.account = account
@@ -60,6 +63,7 @@ class Ledger:
         self.is_outdated = False
         """Whether its rule has changed, so that another object takes its place."""
         self._store = account.store
+        self._sizes = sizes
         self._streams = stored_streams(account, rule)
         cost_limit = account.owner.budget().limits.cost_limit  # with a higher limit, it can read more documents
         meaning = (known.subscription.query, self.reader.queries, account.scope.streams, self.terms.zone, cost_limit)
@@ -182,12 +186,17 @@ class Ledger:
         changed = {
             entry: needed_until[entry] for entry in affected if stored[entry].needed_until != needed_until[entry]
         }
+        key_rows = list(_key_rows(new, keys))
+        states = [state for state in states if state != former.get(state.document)]
         with self._store.writing() as connection:
             if (head := self.change(connection, **columns)) is not None:
-                entries.add(connection, number, added, new_links, _key_rows(new, keys))
+                entries.add(connection, number, added, new_links, key_rows)
                 entries.set_needed(connection, number, changed)
-                balances.write(connection, number, (state for state in states if state != former.get(state.document)))
+                balances.write(connection, number, states)
         self.follow(head)
+        texts = [*(entry.fact for entry in added), *(state.balance or "" for state in states)]
+        row_count = len(texts) + len(new_links) + len(key_rows)
+        self._sizes.note_write(number, heads.ROW_BYTES * row_count + sum(len(text.encode()) for text in texts))
 
     def _candidates(self, new: Mapping[int, Fact], keys: Mapping[int, links.Keys]) -> dict[int, Entry]:
         """The stored facts that new facts may be linked with. Only recent bookings can pay a new invoice."""
@@ -267,6 +276,7 @@ class Ledger:
                 if (head := self.change(connection)) is not None:
                     entries.delete(connection, number, set(deleted), keys)
             self.follow(head)
+            self._sizes.note_write(number, 0)
         return abandoned[-1] if len(abandoned) == _TIDIED_ENTRIES else None
 
 

@@ -12,10 +12,12 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.store import samples, tables
+from sardonyx.store.sizes import bytes_of
 from sardonyx.store.reading.history import INLINE_SAMPLE, PUBLISHED
 from sardonyx.store.scope import Scope
 
 __all__ = [
+    "ROW_BYTES",
     "STOPPED",
     "Head",
     "SavedRule",
@@ -35,11 +37,14 @@ __all__ = [
     "read_again",
     "samples_of",
     "saved_rules",
+    "size_of",
     "unread",
 ]
 
 STOPPED = 2**62
 """The `last_document` of a ledger whose rule cannot run, so that retention does not wait for it."""
+ROW_BYTES = 40
+"""The size of a row of a ledger without its JSON, for quotas."""
 _ledger = tables.ledger.c
 _subscription = tables.subscription.c
 _document = tables.document.c
@@ -146,6 +151,18 @@ def delete(connection: sa.Connection, subscription: int, version: int) -> None:
     ):
         for table in _OWN_TABLES:
             connection.execute(sa.delete(table).filter_by(subscription=subscription))
+
+
+def size_of(connection: sa.Connection, subscription: int) -> int:
+    """The bytes of a ledger, for quotas."""
+    size = 0
+    for table in _OWN_TABLES:
+        rows = sa.select(sa.func.count()).select_from(table).filter_by(subscription=subscription)
+        size += ROW_BYTES * connection.execute(rows).scalar_one()
+    for column in (tables.ledger_entry.c.fact, tables.invoice_balance.c.balance):
+        texts = sa.select(sa.func.sum(bytes_of(column))).where(column.table.c.subscription == subscription)
+        size += int(connection.scalar(texts) or 0)
+    return size
 
 
 def newest_document(connection: sa.Connection) -> int:
