@@ -482,11 +482,21 @@ def test_an_imported_rule_runs_and_its_streams_are_wanted_even_in_a_pause(books,
     books.start()
     filters = IndexedFilters(BrokerSettings(), "wanted ", skips_plain_filters=True)
     books.save(name="draft")
-    saved = books.user.get("/v1/subscriptions/draft")
+    assert wanted() == ["ubl", "camt"]
+    narrow = books.user.get("/v1/subscriptions/draft")
+    Form(books.user, "/alerts/new?alert=draft").save(reply_stream="")
+    assert wanted() == ["ubl", "camt", "shop"]
+    wide = books.user.get("/v1/subscriptions/draft")
     books.user.ok("DELETE", "/v1/subscriptions/draft")
     assert wanted() == []
-    site.service.register_many([Subscription("unpaid", *(saved[name] for name in ("query", "language", "namespaces")))])
-    books.wait()
+    for saved, streams in ((narrow, ["ubl", "camt"]), (wide, ["ubl", "camt", "shop"]), (narrow, ["ubl", "camt"])):
+        with site.service.stages.ledgers._refreshing:  # as if the service were stopped
+            rule = Subscription("unpaid", *(saved[name] for name in ("query", "language", "namespaces")))
+            site.service.store.register_many([rule])
+            assert wanted() == ["ubl", "camt", "shop"]
+        site.service.stages.publishing.refresh()
+        books.wait()
+        assert wanted() == streams
     books.send("R-1")
     books.wait(31)
     assert (books.reported(), wanted()) == (["R-1"], ["ubl", "camt"])

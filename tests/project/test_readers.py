@@ -24,7 +24,6 @@ ALLOWED = {
     "service/rules/coverage.py": "asks whether two whole queries are equal except for white space",
     "service/rules/queries.py": "recognises the text that the form of rules has written, and no other query",
     "service/tenants/sizes.py": "an upper bound on memory, which must hold however the text is read",
-    "store/interests.py": "reads the JSON comment that the form has written after a payment rule's fixed query",
     "store/reading/chosen_results.py": "asks whether a join may have a constructor; a wrong yes only delivers less",
     "subscriptions/hints.py": "guesses the language of a text that the core has refused, and whether a text is an id",
     "subscriptions/typography.py": "looks for single characters, and for the line of an error",

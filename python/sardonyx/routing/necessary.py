@@ -34,8 +34,8 @@ class NecessaryFilters(ABC):
     def __init__(self, *, skips_plain_filters: bool = False) -> None:
         """`skips_plain_filters` is as in `read_active`."""
         self._skips_plain_filters = skips_plain_filters
-        self._for_ledgers: dict[str, list[str]] = {}
-        """By the id of each rule for missing payments, the ids of the filters that take its streams whole."""
+        self._for_ledgers: dict[str, Collection[str | None]] = {}
+        """By the id of each rule for missing payments, the streams that its filters take whole."""
         self.version = 0
         """The store's version at the last `update`."""
         self.key_paths: Mapping[str | None, Collection[KeyPath]] = {}
@@ -53,16 +53,17 @@ class NecessaryFilters(ABC):
                 self._add(weakened(subscriptions))
                 self._forget_ledgers(subscriptions["subscription_id"].to_pylist() if self._for_ledgers else ())
             for name, streams in changes.ledger_streams.items():
-                filters = [Subscription(f"{name}\n{stream}", EVERYTHING, stream=stream) for stream in streams]
-                self._for_ledgers[name] = [wide.subscription_id for wide in filters]
-                self._add(table_of(filters))
+                if streams != self._for_ledgers.get(name):
+                    self._forget_ledgers([name])
+                    self._add(table_of(_whole_streams(name, streams)))
+                    self._for_ledgers[name] = streams
         if profile_filters is not None:
             self._set_profile_filters(list(profile_filters(changes.alert_streams)))
         self.version, self.key_paths = changes.version, changes.key_paths
 
     def _forget_ledgers(self, subscription_ids: Iterable[str]) -> None:
         for name in self._for_ledgers.keys() & subscription_ids:
-            self._remove(self._for_ledgers.pop(name))
+            self._remove([wide.subscription_id for wide in _whole_streams(name, self._for_ledgers.pop(name))])
 
     @abstractmethod
     def _remove(self, subscription_ids: Sequence[str]) -> None:
@@ -75,6 +76,10 @@ class NecessaryFilters(ABC):
     @abstractmethod
     def _set_profile_filters(self, filters: Sequence[Subscription]) -> None:
         """Replace all filters of the previous call."""
+
+
+def _whole_streams(rule_id: str, streams: Collection[str | None]) -> list[Subscription]:
+    return [Subscription(f"{rule_id}\n{stream}", EVERYTHING, stream=stream) for stream in streams]
 
 
 class IndexedFilters(NecessaryFilters):

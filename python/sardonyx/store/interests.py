@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import json
-import re
+import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -20,7 +19,7 @@ from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
-__all__ = ["IS_PAYMENT_RULE", "PAYMENT_RULE_QUERY", "ActiveChanges", "read_active"]
+__all__ = ["IS_PAYMENT_RULE", "PAYMENT_RULE_QUERY", "ActiveChanges", "checksum_of", "read_active"]
 
 PAYMENT_RULE_QUERY = (
     "(: The service keeps the balance of each invoice, and reports the unpaid invoices. No document matches this. :)\n"
@@ -28,7 +27,6 @@ PAYMENT_RULE_QUERY = (
 )
 """The query of each rule for missing payments. The comment that follows it has the rule's terms as JSON."""
 IS_PAYMENT_RULE = tables.subscription.c.query.startswith(PAYMENT_RULE_QUERY.partition("\n")[0])
-_TERMS = re.compile(r"\(: rule \w+ (\{.*\}) :\)")
 
 
 class ActiveChanges(NamedTuple):
@@ -45,7 +43,10 @@ class ActiveChanges(NamedTuple):
     key_paths: Mapping[str | None, Collection[KeyPath]]
     """Likewise by stream, all expressions of `once_per`."""
     ledger_streams: Mapping[str, Collection[str | None]]
-    """By the id of each changed rule for missing payments, the streams of which it needs all documents, even paused."""
+    """By the id of each rule for missing payments, the streams of which it needs all documents, even paused.
+
+    An unchanged rule is left out if it has no ledger yet.
+    """
 
     @property
     def alert_streams(self) -> set[str | None]:
@@ -76,17 +77,26 @@ def read_active(connection: sa.Connection, since: int, *, skips_plain_filters: b
         streams, paths = [], {}
     absent = sa.union_all(sa.select(gone.subscription_id).where(gone.version > since), outdated)
     removed = connection.scalars(absent).all() if since else []
-    is_ledger = IS_PAYMENT_RULE & (is_active | IS_PAUSED)
-    rules = connection.execute(sa.select(known.subscription_id, known.query).where(known.version > since, is_ledger))
-    ledger_streams = {name: _ledger_streams(query) for name, query in rules}
+    ledger_streams = _ledger_streams(connection, since)
     with closing(as_tables(connection, current, SCHEMA)) as registered:
         yield ActiveChanges(version_of(connection), removed, registered, streams, paths, ledger_streams)
 
 
-def _ledger_streams(query: str) -> set[str | None]:
-    """A comment that was edited by hand makes no rule, and needs no stream."""
-    with suppress(ValueError, LookupError, TypeError, AttributeError):
-        terms = json.loads(_TERMS.findall(query)[-1])
-        streams = (terms[side].get("stream") for side in ("documents", "replies"))
-        return {stream for stream in streams if stream is None or isinstance(stream, str)}
-    return set()
+def checksum_of(query: str) -> int:
+    """The `query_checksum` of a ledger."""
+    return zlib.crc32(query.encode())
+
+
+def _ledger_streams(connection: sa.Connection, since: int) -> dict[str, set[str | None]]:
+    """An imported rule needs every stream until the service has noted its streams in its ledger."""
+    known = tables.subscription.c
+    head = tables.ledger.c
+    rules = sa.select(known.subscription_id, known.query, head.query_checksum, head.invoice_stream, head.bank_stream)
+    rules = rules.outerjoin_from(tables.subscription, tables.ledger, head.subscription == known.number)
+    rules = rules.where(IS_PAYMENT_RULE, known.suspended_at.is_(None) | IS_PAUSED)
+    has_ledger = known.number.in_(sa.select(head.subscription).correlate(None))
+    return {
+        name: set(streams) if checksum == checksum_of(query) else {None}
+        for part in (known.version > since, has_ledger)
+        for name, query, checksum, *streams in connection.execute(rules.where(part))
+    }

@@ -23,6 +23,7 @@ ledger = Table(
     *(Column(name, NUMBER, nullable=False) for name in ("last_document", "last_sample", "rebuilt_at_document")),
     *(Column(name, Text) for name in ("direction", "invoice_stream", "bank_stream")),
     *(Column(name, MOMENT) for name in ("included_at", "unseen_before", "unreadable_at")),
+    Column("query_checksum", NUMBER, nullable=False),
 )
 """One row for each rule. Every change of its ledger raises `revision`.
 
@@ -30,7 +31,8 @@ The rule watches the invoices from the number `first_document` on, and those ear
 `included_at`. It has read the documents of its streams (null: all) and its samples up to `last_document` and
 `last_sample`. `meaning` is a checksum of the rule that has read them, or 0 if they must be read again. Such a rebuild
 is over at `rebuilt_at_document`. Retention had deleted the bank messages before `unseen_before` when the rule began.
-`unreadable_at` is the arrival of the last document that the rule could not read.
+`unreadable_at` is the arrival of the last document that the rule could not read. The streams belong to the query with
+`query_checksum`; after an import, the rule may have another query until the service has read it.
 """
 
 ledger_entry = Table(

@@ -9,6 +9,6 @@
 - `reports.py` writes the notifications of the invoices that are due.
 - `keeper.py` keeps the ledgers of all rules current, and says when their deadlines must wait. `quota.py` bounds
   the ledgers of a tenant.
-- `opening.py` decides which stored invoices a new rule watches, and takes over from a rule that ran as a join.
+- `opening.py` decides which stored invoices a new rule watches, and `upgrade.py` converts a rule that ran as a join.
 - `preview.py` settles the newest stored documents for a draft, and `views.py` reads the balances for pages.
 """

@@ -16,22 +16,25 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.joins import OpenDeadlines, Pending, SourceProgress
 from sardonyx.service.rules.invoices.ledger import Ledger
-from sardonyx.service.rules.invoices.opening import former_second_alerts, include, left_out, opening, without_join
+from sardonyx.service.rules.invoices.opening import include, left_out, opening
 from sardonyx.service.rules.invoices.preview import preview
 from sardonyx.service.rules.invoices.quota import LedgerSizes
 from sardonyx.service.rules.invoices.reports import report
+from sardonyx.service.rules.invoices.upgrade import former_second_alerts, without_join
 from sardonyx.service.rules.queries import payment_rule_in
 from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.details import Outage
+from sardonyx.store.interests import checksum_of
 from sardonyx.store.joins import uptime
 from sardonyx.store.records import Backtest, StoredSubscription
 from sardonyx.store.scope import Scope
 from sardonyx.store.service.following import SettledEnd, counted_documents
 from sardonyx.store.service.ledgers import balances, heads
 from sardonyx.store.service.ledgers.heads import Head, SavedRule
+from sardonyx.store.subscriptions import next_version
 
 __all__ = ["LedgerKeeper"]
 
@@ -103,7 +106,8 @@ class LedgerKeeper:
         if rule.language == "xscl" or (found := payment_rule_in(account, rule)) is None:
             return None
         name = account.scope.shown(scope.stored(rule.subscription_id))
-        return opening(account, known and account.subscription(name), name, found, replay, with_samples)
+        saved = replace(rule, subscription_id=name)
+        return opening(account, known and account.subscription(name), saved, found, replay, with_samples)
 
     def backtest(self, scope: Scope, draft: Subscription, documents: int, *, with_samples: bool) -> Backtest | None:
         """See `wiring.Ledgers`."""
@@ -181,9 +185,11 @@ class LedgerKeeper:
                     raise InvalidFieldError(f"you may not read the stream {stream!r}")
             for second in former_second_alerts(account, name):
                 account.unregister(second.subscription.subscription_id)
-            if head is None:  # it was imported, or another program has registered it
-                begin = opening(account, None, name, rule, None, with_samples=False)
+            if head is None or head.query_checksum != checksum_of(known.subscription.query):
+                # It was imported, or another program has registered it.
+                begin = opening(account, None, known.subscription, rule, None, with_samples=False)
                 with self._store.writing() as connection:
+                    next_version(connection)  # so that prefilters read its streams
                     begin(connection)
                     head = heads.head_of(connection, saved.number)
             self._require_room(account)

@@ -122,7 +122,6 @@ class Ledger:
 
     def _start_again(self) -> None:
         """The facts of deleted documents cannot be read again, so they stay if the rule still reads their streams."""
-        invoice_stream, bank_stream = self._streams
         kept = self.account.scope.streams if None in self._streams else list(filter(None, self._streams))
         has_gap = self.head.last_document == heads.STOPPED
         unseen = unseen_before(self.account, self.rule) if has_gap else self.head.unseen_before
@@ -134,8 +133,6 @@ class Ledger:
                 last_sample=0,
                 rebuilt_at_document=heads.newest_document(connection),
                 direction=self.rule.direction,
-                invoice_stream=invoice_stream,
-                bank_stream=bank_stream,
                 unreadable_at=None,
                 unseen_before=unseen,
             )

@@ -38,6 +38,7 @@ def upgrade() -> None:
         *(sa.Column(name, _NUMBER, nullable=False) for name in numbers),
         *(sa.Column(name, sa.Text) for name in ("direction", "invoice_stream", "bank_stream")),
         *(sa.Column(name, _MOMENT) for name in ("included_at", "unseen_before", "unreadable_at")),
+        sa.Column("query_checksum", _NUMBER, nullable=False),
     )
     _create(
         "sardonyx_ledger_entry",

@@ -37,6 +37,7 @@ __all__ = [
     "read_again",
     "samples_of",
     "saved_rules",
+    "set_streams",
     "size_of",
     "unread",
 ]
@@ -70,6 +71,7 @@ class Head(NamedTuple):
     included_at: datetime | None = None
     unseen_before: datetime | None = None
     unreadable_at: datetime | None = None
+    query_checksum: int = 0
 
 
 class SavedRule(NamedTuple):
@@ -107,6 +109,14 @@ def number_of(connection: sa.Connection, subscription_id: str) -> int | None:
 def create(connection: sa.Connection, head: Head) -> None:
     """Begin a ledger."""
     connection.execute(sa.insert(tables.ledger), head._asdict())
+
+
+def set_streams(
+    connection: sa.Connection, subscription: int, invoice_stream: str | None, bank_stream: str | None, checksum: int
+) -> None:
+    """Note the streams of the rule whose query has a checksum."""
+    update = sa.update(tables.ledger).filter_by(subscription=subscription)
+    connection.execute(update.values(invoice_stream=invoice_stream, bank_stream=bank_stream, query_checksum=checksum))
 
 
 def change(connection: sa.Connection, head: Head, **columns: Any) -> Head | None:
