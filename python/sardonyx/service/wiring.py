@@ -67,7 +67,7 @@ class Ledgers(Protocol):
         """The fields of `inclusion.LeftOut` for the rule with a number; None for other subscriptions."""
 
     def include(self, subscription: int) -> bool:
-        """Let the rule with a number count what it has `left_out`; False for other subscriptions."""
+        """Let the rule with a number count the documents that it has `left_out`; False for other subscriptions."""
 
     def step(self) -> bool:
         """Let each ledger read some documents, or report some invoices. Returns whether more may remain."""

@@ -76,7 +76,7 @@ class Outage:
 
 @dataclass(frozen=True, slots=True)
 class Unpaid:
-    """What is owed on an invoice that a rule for missing payments has reported."""
+    """The amount owed on an invoice that a rule for missing payments has reported."""
 
     owed: str | None
     """An exact decimal; None if the invoice's amount cannot be read."""

@@ -23,7 +23,7 @@ __all__ = ["LeftOut", "include", "left_out"]
 
 
 class LeftOut(NamedTuple):
-    """What a join does not count, although it is stored and was received within the join's window."""
+    """The documents that a join does not count, although they are stored and were received within the join's window."""
 
     has_documents: bool = False
     samples: Sequence[int] = ()

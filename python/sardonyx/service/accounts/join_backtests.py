@@ -56,7 +56,7 @@ def backtest(
 ) -> Backtest:
     """What a join would have notified, had it been registered before the newest stored documents of its streams.
 
-    Time ends at the largest timestamp, or for undated documents at `until`. What other joins publish is left out.
+    Time ends at the largest timestamp, or for undated documents at `until`. Results of other joins are left out.
     `select` applies an area to the document of each notification. It stops at one of the `limits`. Raises
     `SubscriptionError`.
     """

@@ -99,8 +99,8 @@ def streams_of_upload(
 ) -> list[str]:
     """The stream for each uploaded file, given with its format. It blocks.
 
-    A file goes to `stream`, unless that is empty or takes another format. It then goes to the account's stream of its
-    own format. `chosen` has the answers to an earlier `StreamChoiceError`.
+    A file goes to `stream`, unless that is empty or takes another format. It then goes to the account's stream of the
+    file's format. `chosen` has the answers to an earlier `StreamChoiceError`.
     Raises that error, `SettingsError` if no stream fits, and `InvalidFieldError` for a stream that is not open.
     """
     if stream:

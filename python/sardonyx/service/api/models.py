@@ -312,7 +312,7 @@ class StoryNotificationState(Model):
 
 
 class UnpaidState(Model):
-    """What is owed on a reported invoice."""
+    """The amount owed on a reported invoice, and the reason."""
 
     owed: str | None = Field(description="The amount, as an exact decimal; null if the invoice states none.")
     currency: str = Field(description="The invoice's currency.")

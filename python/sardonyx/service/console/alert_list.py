@@ -158,9 +158,14 @@ def _page(
     found: list[StoredSubscription] = []
     for _ in range(_CANDIDATES // _ROWS):
         parts = account.subscription_parts(
-            text, stream=stream or None, after=after, limit=_ROWS + 1,
-            only_suspended=only_stopped, only_paused=only_stopped, with_possible_readers=True,
-        )  # fmt: skip
+            text,
+            stream=stream or None,
+            after=after,
+            limit=_ROWS + 1,
+            only_suspended=only_stopped,
+            only_paused=only_stopped,
+            with_possible_readers=True,
+        )
         candidates, is_last = next(parts)
         for known in candidates:
             if (not text or _shows(account, known, text)) and (not stream or _reads(account, known, stream)):

@@ -15,7 +15,7 @@ __all__ = ["corrected_payload", "editable_text"]
 _REPLACEMENT = "\ufffd"
 _STRAY = re.compile("[\udc80-\udcff]")
 _WESTERN = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
-"""Windows-1252 as browsers read it: each byte has a character of its own."""
+"""Windows-1252 as browsers read it: each byte has a distinct character."""
 
 
 def editable_text(payload: bytes) -> str:
@@ -56,7 +56,7 @@ def _declared_codec(text: str) -> str | None:
 
 
 def _codec(payload: bytes) -> str | None:
-    """The encoding in which a payload is shown; None if its own is unknown, or is wrong for most of its letters."""
+    """The encoding in which a payload is shown; None if its encoding is unknown, or wrong for most of its letters."""
     codec = own_codec(payload) or "utf-8"
     if codec.startswith(("utf-16", "utf-32")):
         if b"\0" in payload:

@@ -1,6 +1,6 @@
 """Adds tickets to the forms of a rendered page, and fills a refused form in again.
 
-Templates escape all data, so every tag in a page is a template's own, with its attributes in double quotes.
+Templates escape all data, so every tag in a page comes from a template, with its attributes in double quotes.
 A password is never filled in, nor is a control with `data-secret`. The value of that attribute is shown instead.
 """
 

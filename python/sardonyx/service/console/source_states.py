@@ -19,7 +19,7 @@ __all__ = ["SourceStates"]
 
 
 class SourceStates:
-    """Counts the sources that bring an account's documents: for a tenant, its own and the operator's. It blocks."""
+    """Counts the sources that bring an account's documents, including the operator's sources. It blocks."""
 
     def __init__(self, account: Account) -> None:
         self._account = account

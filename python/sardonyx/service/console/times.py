@@ -57,7 +57,7 @@ def read_time(text: str) -> datetime:
 
 
 def local_times(message: object) -> str:
-    """One of the service's own messages or formatted values, with its UTC times in the user's zone."""
+    """A message or formatted value of the service, with its UTC times in the user's zone."""
 
     def convert(written: str, zone_format: str) -> str:
         if "," in written:
@@ -79,5 +79,5 @@ def local_times(message: object) -> str:
 
 
 def own_times(text: str) -> str:
-    """As `local_times`, for a document's text, in which only the times in the service's own wording change."""
+    """As `local_times`, for a document's text, in which only the times that the service has written change."""
     return _IN_DOCUMENT.sub(lambda found: local_times(found[0]), text)

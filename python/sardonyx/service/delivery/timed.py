@@ -65,7 +65,7 @@ def doubts(details: Details | None) -> list[str]:
 
 
 def lines(details: Details | None) -> list[str]:
-    """What is owed, when it was due, and the doubts."""
+    """The amount owed, the deadline, and the doubts."""
     if details is None or details.due is None:
         return doubts(details)
     label = "The deadline was" if details.kind == "absence" else "It was reached at"

@@ -113,9 +113,9 @@ async def save_alert(
 ) -> str:
     """Register an alert or a rule, with a new endpoint if none fits, and return its id.
 
-    A new alert gets the `name`, or is named after `words` or its own words, and gets an id that was never used. With
+    A new alert gets the `name`, or is named after `words` or its keywords, and gets an id that was never used. With
     `replaces` or a `display_name`, `name` is the id instead. An alert that it `replaces` stays paused, and its
-    undelivered matches follow it to a new endpoint. `display_name` and `replay` are those of `Account.register`, and
+    undelivered matches follow it to a new endpoint. `display_name` and `replay` are as in `Account.register`, and
     `replay=True` includes the samples. Saving the same again changes nothing. No other subscription's schedule changes,
     and a refusal leaves nothing behind. Calls for one account must take turns.
 

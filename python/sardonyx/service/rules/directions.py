@@ -18,7 +18,7 @@ _SUFFIXES = {"outgoing": "received", "incoming": "sent"}
 
 
 def payment_rules(account: Account) -> Iterator[tuple[StoredSubscription, Rule]]:
-    """The account's own rules for missing payments, paused ones too. It blocks."""
+    """The rules for missing payments that belong to an account, paused ones too. It blocks."""
     return ((ledger.known, ledger.rule) for ledger in ledgers_of(account))
 
 

@@ -1,7 +1,7 @@
 """Whether the requests of absences are answered, waiting or overdue. Every page and export asks here.
 
-For a join, waiting is what its state says. Answered needs a stored reply. Overdue needs a notification, or else proof
-that no reply has come. A request without such evidence is not watched or unknown, and never counts as answered.
+For a join, its state says which requests wait. Answered needs a stored reply. Overdue needs a notification, or else
+proof that no reply has come. A request without such evidence is not watched or unknown, and never counts as answered.
 For a rule for missing payments, the ledger has the state of each invoice.
 """
 
@@ -61,7 +61,7 @@ class RequestState(NamedTuple):
     payments: Sequence[Payment] = ()
     """For an invoice, the transactions that pay it."""
     owed: Decimal | None = None
-    """For an invoice, what is still owed."""
+    """For an invoice, the amount still owed."""
 
     @property
     def tone(self) -> str:
@@ -90,7 +90,7 @@ def has_requests(outline: JoinOutline) -> bool:
 
 
 def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestStates:
-    """The states for the account's own joins that have requests, and for its rules for missing payments.
+    """The states for the account's joins that have requests, and for its rules for missing payments.
 
     It blocks. Replies are searched within the limits of a backtest, or up to ten times these for an export.
     """

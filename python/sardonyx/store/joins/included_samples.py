@@ -91,7 +91,7 @@ def _can_include(scope: Scope, streams: Sequence[str | None]) -> sa.ColumnElemen
 def left_out(
     connection: sa.Connection, scope: Scope, subscription: int, streams: Sequence[str | None], since: datetime
 ) -> Sequence[int]:
-    """The numbers of a scope's own samples of some streams since a time, which the join with a number lacks."""
+    """The numbers of the samples that a scope has added to some streams since a time, and that a join lacks."""
     is_included = sa.exists().where(_included.subscription == subscription, _IS_STORED, _IS_IN_FORCE)
     query = sa.select(_sample.number).where(_can_include(scope, streams), _sample.received_at >= since, ~is_included)
     return connection.scalars(query).all()

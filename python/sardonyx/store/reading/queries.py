@@ -166,8 +166,8 @@ class Queries:
     ) -> Iterator[tuple[list[StoredSubscription], bool]]:
         """As `subscriptions`, in parts of about 1 MiB, each with whether it is the last. There is at least one.
 
-        With both `only_suspended` and `only_paused`, it finds those that are either. `with_possible_readers` adds to
-        the subscriptions of a `stream` those without a stream, and all joins, since their blocks may name it.
+        With both `only_suspended` and `only_paused`, it finds the subscriptions in either state. Beside a `stream`,
+        `with_possible_readers` also finds the subscriptions without a stream, and all joins, whose blocks may name it.
         """
         states = [state for state, is_asked in ((IS_SUSPENDED, only_suspended), (IS_PAUSED, only_paused)) if is_asked]
         asked = self._subscriptions(*_STORED_SUBSCRIPTION).order_by(_subscription.number)
@@ -259,7 +259,7 @@ class Queries:
         return {subscription_id: name for subscription_id, name in names.items() if name is not None}
 
     def shown_name(self, subscription_id: str) -> str:
-        """What people call a subscription, even after its removal."""
+        """The name that people see for a subscription, even after its removal."""
         return self.display_names([subscription_id]).get(subscription_id, subscription_id)
 
     def documents(

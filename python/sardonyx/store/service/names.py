@@ -17,7 +17,7 @@ def ids_named(queries: Queries, name: str, prefix: str, limit: int = 2) -> list[
     """The oldest subscriptions with this display name, or else this id, among the stored ids with a `prefix`."""
     found = sa.select(_subscription.number, _subscription.subscription_id)
     found = found.where(queries.scope.owns_row(_subscription.subscription_id))
-    # Two queries, since each has its own index.
+    # Two queries, since each needs another index.
     named = found.where(
         _subscription.display_name.is_not(None),
         _subscription.display_name == name,
@@ -30,7 +30,7 @@ def ids_named(queries: Queries, name: str, prefix: str, limit: int = 2) -> list[
 
 
 def first_names(queries: Queries, limit: int) -> list[str]:
-    """The names of the account's oldest subscriptions. The operator does not get those of tenants."""
+    """The names of the account's oldest subscriptions. The operator does not get the tenants' names."""
     is_own = is_prefixed(_subscription.subscription_id, queries.scope.prefix)
     asked = sa.select(_subscription.subscription_id, _subscription.display_name).where(is_own)
     with queries.store.reading() as connection:

@@ -27,7 +27,7 @@ ledger = Table(
 )
 """One row for each rule. Every change of its ledger raises `revision`.
 
-The rule watches the invoices from the number `first_document` on, and those earlier invoices whose deadline is after
+The rule watches the invoices from the number `first_document` on, and the earlier invoices whose deadline is after
 `included_at`. It has read the documents of its streams (null: all) and its samples up to `last_document` and
 `last_sample`. `meaning` is a checksum of the rule that has read them, or 0 if they must be read again. Such a rebuild
 is over at `rebuilt_at_document`. Retention had deleted the bank messages before `unseen_before` when the rule began.

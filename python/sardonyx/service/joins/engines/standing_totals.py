@@ -165,7 +165,7 @@ class StandingTotals:
         return counted
 
     def _chosen(self, output: JoinOutput, is_news: Sequence[bool]) -> Joined:
-        """Some results, without the errors, which the replay's own engine reports."""
+        """Some results, without the errors, which the replay's engine reports."""
         no_errors = pa.array([False] * output.errors.num_rows, pa.bool_())
         return filtered(output, pa.array(is_news, pa.bool_()), no_errors).objects(self._now_us)
 

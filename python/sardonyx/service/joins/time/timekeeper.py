@@ -73,7 +73,7 @@ class OpenDeadlines:
     """Whether a replay has not caught up yet, so that the deadlines of the documents before an edit are missing."""
 
     def plus(self, other: OpenDeadlines | None) -> OpenDeadlines:
-        """The deadlines of an account, with those of further subscriptions."""
+        """The deadlines of an account, with the deadlines of further subscriptions."""
         if other is None:
             return self
         return OpenDeadlines(

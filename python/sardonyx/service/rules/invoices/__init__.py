@@ -1,6 +1,6 @@
 """The rule for missing payments: a ledger in the store keeps the balance of each invoice, and reports unpaid invoices.
 
-`settle` in `balances.py` is the only place that decides what is owed. It is a pure function of the records in
+`settle` in `balances.py` is the only place that decides the amount owed. It is a pure function of the records in
 `facts.py`, and its result does not depend on their order. It uses `bookings.py` to count each booking once,
 `mentions.py` to find the names that a payment mentions, and `namesakes.py` to find the debts with these names.
 

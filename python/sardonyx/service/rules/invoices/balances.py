@@ -1,4 +1,4 @@
-"""`settle`: the one function that decides what is owed on an invoice."""
+"""`settle`: the one function that decides the amount owed on an invoice."""
 
 from __future__ import annotations
 
@@ -180,7 +180,7 @@ class _Books:
     def _next_debts(self, transfer: _Transfer) -> dict[str, Account]:
         """By `plain_form`, the open debt for which each name of a transfer stands. See `_first_to_pay`.
 
-        A shared reference stands for nothing if the transfer also has the number of one of those debts.
+        A shared reference stands for nothing if the transfer also has the number of a debt with that reference.
         """
         booking = transfer.booked.booking
         spellings = defaultdict[str, list[Name]](list)
@@ -266,7 +266,7 @@ class _Books:
         return sorted(wanted, key=lambda transfer: _order(transfer.booked))
 
     def _returned_payment(self, back: Booking) -> Booking | None:
-        """The payment that a return undoes. Of equal payments, such as those of a standing order, it is the latest.
+        """The payment that a return undoes. Of equal payments, as in a standing order, it is the latest.
 
         A return soon repeats the payer's id and the amount of its payment, or it names one of the payment's invoices.
         Banks deduct fees from a return, so half of the amount is then enough.

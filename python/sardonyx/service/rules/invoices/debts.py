@@ -18,7 +18,7 @@ _LOOSE_CREDIT_LASTS = timedelta(days=366)
 
 
 class Terms(NamedTuple):
-    """The choices of a rule that decide what is owed, and until when."""
+    """The choices of a rule that decide the amount owed and the deadline."""
 
     window: timedelta
     earlier: timedelta

@@ -32,7 +32,7 @@ class Name(NamedTuple):
 
 
 class Remittance(NamedTuple):
-    """The texts in which a payer names invoices. The fields are those of `Payments` in a profile."""
+    """The texts in which a payer names invoices. The fields are as in `Payments` in a profile."""
 
     texts: tuple[str, ...] = ()
     structured: tuple[str, ...] = ()
@@ -40,7 +40,7 @@ class Remittance(NamedTuple):
 
 
 class Part(NamedTuple):
-    """A part of a transaction that states its own amount."""
+    """A part of a transaction that states a separate amount."""
 
     money: Money
     remittance: Remittance
@@ -98,12 +98,12 @@ class Booking:
     amounts: tuple[Money, ...] = ()
     """The amount in each currency in which the bank states it."""
     other_amounts: tuple[Money, ...] = ()
-    """The further amounts in those currencies, such as the amount before fees. They only match a return."""
+    """The further amounts in these currencies, such as the amount before fees. They only match a return."""
     remittance: Remittance = Remittance()  # noqa: RUF009  it is immutable
     """The texts outside its `parts`."""
     parts: tuple[Part, ...] = ()
     has_remittance: bool = False
-    """Whether it has the payer's own texts, and not only the bank's description."""
+    """Whether it has the payer's texts, and not only the bank's description."""
     is_return: bool = False
     day: date | None = None
     account: str = ""

@@ -70,7 +70,7 @@ class LedgerKeeper:
         self._mark: tuple[datetime, int] | None = None
         """A moment, and the newest document then, while that document is not settled."""
         self._settled: tuple[datetime | None, int] = (None, 0)
-        """A moment and a number up to which all documents are committed, including those that had arrived by then."""
+        """A moment and a number up to which all documents are committed, including all that had arrived by then."""
         self._failing_since: datetime | None = None
         """Since when the store has been unavailable or full."""
         self._downtime: Outage | None = None

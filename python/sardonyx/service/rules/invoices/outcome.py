@@ -1,4 +1,4 @@
-"""`Balance`: what is owed on an invoice, and the sentence in which mails and pages say why.
+"""`Balance`: the amount owed on an invoice, and the sentence in which mails and pages say why.
 
 Ledgers store balances as JSON, so a new field needs a default.
 """

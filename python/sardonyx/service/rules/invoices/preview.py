@@ -1,4 +1,4 @@
-"""Shows what a rule for missing payments makes of the newest stored documents."""
+"""Previews a rule for missing payments on the newest stored documents."""
 
 from __future__ import annotations
 

@@ -269,7 +269,7 @@ def _remittance_of(element: Element) -> Remittance:
 
 
 def _booking(element: Element, document: int, position: int, time: datetime, direction: str) -> Booking:
-    """Some banks swap the parties of a return, so a return to the message's own account may be for any payee."""
+    """Some banks swap the parties of a return, so a return to the message's account may be for any payee."""
     is_return = bool(_first(element, "return"))
     own_accounts = _accounts(element, "own_account")
     payee_accounts = _accounts(element, "payee_account")

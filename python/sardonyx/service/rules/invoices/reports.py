@@ -33,7 +33,7 @@ _MOST_OUTAGES = 3
 def report(ledger: Ledger, moment: datetime, losses: Sequence[Outage]) -> int:
     """Log the first notifications that are due at a moment, and return their number. It blocks.
 
-    One transaction logs them and marks their invoices as reported. `losses` are those of the rule's sources.
+    One transaction logs them and marks their invoices as reported. The rule's sources had the `losses`.
     """
     account = ledger.account
     saved = ledger.saved

@@ -17,7 +17,7 @@ __all__ = ["InvoiceState", "PaidInvoices", "invoice_states", "invoices_paid_by",
 
 
 class InvoiceState(NamedTuple):
-    """What a ledger has for one document that is an invoice."""
+    """The state of one invoice document in a ledger."""
 
     balance: Balance | None
     """None while the ledger is rebuilt."""
@@ -42,7 +42,7 @@ class PaidInvoices(NamedTuple):
 
 
 def ledgers_of(account: Account) -> list[Ledger]:
-    """The ledgers of an account's own rules, after they have had a moment to read the newest documents."""
+    """The ledgers of an account's rules, after they have had a moment to read the newest documents."""
     keeper = account.stages.ledgers
     assert isinstance(keeper, LedgerKeeper)
     return keeper.current(account.scope)

@@ -39,7 +39,7 @@ def _states(subscription: int) -> sa.Select[*tuple[Any, ...]]:
 
 
 def read(connection: sa.Connection, subscription: int, documents: set[int]) -> dict[int, State]:
-    """The states of those of some documents that have one."""
+    """The states of some documents. A document without a state is left out."""
     query = _states(subscription).where(_balance.document.in_(sa.bindparam("keys", expanding=True)))
     return {row.document: State(*row) for row in select_among(connection, query, documents)}
 

@@ -1,4 +1,4 @@
-"""The one row of each ledger, which says what its rule watches, and how far it has read."""
+"""The one row of each ledger, which says which invoices its rule watches, and how far it has read."""
 
 from __future__ import annotations
 

@@ -73,7 +73,7 @@ def delete_old(
 
     A stream that `keep_days` does not name keeps everything. Undelivered notifications stay with their documents, and
     so do the windows of `joins` and the documents of open invoices.
-    Give each run the same `owed`, or it reads again what the last run has kept.
+    Give each run the same `owed`, or it reads again the rows that the last run has kept.
     Beyond its `backlog_bytes`, which are by prefix, a tenant loses its oldest undelivered notifications. Their
     endpoints are added to `gaps`, each with the number of the last one; those are there also after an error.
 
