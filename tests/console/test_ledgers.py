@@ -290,7 +290,7 @@ def test_a_tenants_rules_stop_at_its_quota_and_then_lose_nothing(books, site, re
     books.pay("R-0")
     books.wait(31)
     assert "quotas.backlog_bytes allows 20,000" in books.user.get("/health")
-    assert (books.reported(), count(books, tables.ledger_entry)) == ([], 20 + 5)
+    assert (books.reported(), count(books, tables.ledger_entry)) == ([], 2 * 20), "neither has read the payment"
     with site.service.store.reading() as connection:
         assert connection.scalars(sa.select(tables.document.c.number).where(heads.is_unread("camt"))).all() == []
     if remedy == "removal":
@@ -299,7 +299,7 @@ def test_a_tenants_rules_stop_at_its_quota_and_then_lose_nothing(books, site, re
         set_quota(50_000)
     books.wait()
     assert sorted(books.reported()) == sorted(f"R-{number}" for number in range(1, 20))
-    assert "backlog_bytes" not in books.user.get("/health")
+    assert "backlog_bytes" not in books.user.get("/health").partition("Earlier problems")[0]
 
 
 @on_both

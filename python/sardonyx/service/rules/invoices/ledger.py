@@ -105,7 +105,7 @@ class Ledger:
         return True
 
     def save_progress(self) -> None:
-        """Retention waits in all streams for a rule that names no stream, also in streams that the rule may not read."""
+        """Retention waits in all streams for a rule that names no stream, even if the rule may not read them."""
         if None in self._streams and (self.read_up_to or 0) > self.head.last_document:
             with self._store.writing() as connection:
                 head = self.change(connection, last_document=self.read_up_to)

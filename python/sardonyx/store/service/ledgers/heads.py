@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.store import samples, tables
-from sardonyx.store.sizes import bytes_of
 from sardonyx.store.reading.history import INLINE_SAMPLE, PUBLISHED
 from sardonyx.store.scope import Scope
+from sardonyx.store.sizes import bytes_of
 
 __all__ = [
     "ROW_BYTES",
