@@ -51,6 +51,21 @@ def test_a_double_click_and_a_reload_make_one_key(site):
     assert key_names(operator).count("app") == 2
 
 
+@pytest.mark.parametrize("tenant", ["", "acme"])
+def test_a_form_that_is_sent_again_after_a_restart_makes_nothing_twice(site, tenant):
+    operator = site.start()
+    visitor = Visitor(site, (site.tenant(tenant) if tenant else operator).key)
+    create_key = sender(visitor, "/keys", "/keys", name="app", scopes="read")
+    create_alert = sender(visitor, "/alerts/new", "/alerts/new", words="python", do="save")
+    create_key()
+    create_alert()
+    operator = site.start()
+    visitor.client = site.client
+    assert "has been created already" in text_of(create_key())
+    create_alert()
+    assert (key_names(operator).count("app"), len(operator.get("/v1/subscriptions"))) == (1, 1)
+
+
 def test_a_secret_is_shown_only_briefly(site, monkeypatch):
     operator = site.start()
     create = sender(Visitor(site, operator.key), "/keys", "/keys", name="app", scopes="read")

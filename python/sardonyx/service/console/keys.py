@@ -28,6 +28,20 @@ class _Fields(BaseModel):
     """Until it expires; 0: never."""
     tenant: str = ""
     for_operator: bool = False
+    newest_key: Number | None = None
+    """The number of the newest key when the page was made."""
+
+
+def _require_unmade(account: Account, given: _Fields) -> None:
+    """Refuse a form that has made its key. `Submissions` knows that too, but not after a restart."""
+    if given.newest_key is None:
+        return
+    wanted = (given.name.strip(), given.tenant.strip() or account.tenant_id)
+    if any((key.name, key.tenant) == wanted for key in account.api_keys(given.newest_key)):
+        raise SettingsError(
+            f"the API key {wanted[0]!r} has been created already. If you have not got its secret, revoke it, and then "
+            "create it again"
+        )
 
 
 def router(pages: Pages) -> APIRouter:
@@ -56,6 +70,7 @@ def router(pages: Pages) -> APIRouter:
             only=None if owner is None else owner.tenant_id,
             scopes=SCOPES,
             given=given,
+            newest_key=account.stages.keys.newest_number(),
             secret=secret,
             error=error,
         )
@@ -73,6 +88,7 @@ def router(pages: Pages) -> APIRouter:
             has_choice = account.tenant_id is None and len(account.stages.tenants)
             if has_choice and given.for_operator == bool(given.tenant.strip()):
                 raise SettingsError("either name the tenant of the API key, or tick that it is the operator's")
+            _require_unmade(account, given)
             secret = account.make_key(given.name.strip(), given.scopes, expiry, given.tenant.strip() or None)
         except (SettingsError, QuotaError) as error:
             return listing(account, request, given, error=error)

@@ -130,6 +130,10 @@ class Keys:
         """The valid keys, oldest first, starting after the number `after`."""
         return list(keys.valid(self._store, self._clock.now(), after, limit).values())
 
+    def newest_number(self) -> int:
+        """The greatest number of a key; 0 if there is none."""
+        return max(list(self._by_number), default=0)
+
     def find(self, secret: str) -> Key | None:
         """The key of this secret, if it is valid."""
         key = self._keys.get(_hash(secret))
