@@ -10,6 +10,7 @@ from tests.console.forms import Form
 from tests.service.channels.alerts import until
 from tests.service.channels.conftest import mailbox  # noqa: F401
 from tests.service.clock import SimulatedClock
+from tests.service.documents.conftest import exported
 from tests.service.tenants.conftest import on_both, site  # noqa: F401
 from tests.service.tenants.visitor import text_of
 from tests.support.feeds import item, rss
@@ -77,6 +78,19 @@ def test_a_switch_to_at_once_sends_what_waits(operator, mailbox, when, is_shared
     Form(operator, "/alerts/new?alert=python").save(when="now")
     wait_until_sent(operator)
     assert mailbox.subjects() == ["Python 1"]
+
+
+@on_both
+def test_a_document_that_waits_for_a_delay_is_not_called_no_match(site, operator):
+    """The page Try of release 0.7.0 saved such delays."""
+    acme = site.tenant("acme", ["shop"])
+    operator.subscribe("orders", "/order", stream="shop", delay_seconds=3600)
+    for stream in ("shop", "depot"):
+        operator.publish(stream, stream, "<order/>")
+    outcomes = [{row["Stream"]: row["Outcome"] for row in exported(user)} for user in (operator, acme)]
+    assert outcomes == [{"shop": "not matched yet", "depot": "no match"}, {"shop": "no match"}]
+    assert "not matched yet" in operator.get("/documents?stream=shop")
+    assert "Not matched yet" in operator.get("/streams/shop/documents/shop")
 
 
 def test_the_end_of_a_delay_from_the_api_sends_what_waits(operator, mailbox):

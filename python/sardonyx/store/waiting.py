@@ -32,12 +32,13 @@ from sardonyx.store.migrations.installed_functions import check_installed_functi
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, accepted_rows, flush, release, release_unread
 from sardonyx.store.once import KeysOf, Ledger
 from sardonyx.store.refusals import around_refusals
+from sardonyx.store.scope import Scope
 from sardonyx.store.status import IS_IN_FORCE
 from sardonyx.store.unstorable import storable_rows
 from sardonyx.subscriptions.restrictions import unapplied
 from sardonyx.subscriptions.tabular import SCHEMA
 
-__all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
+__all__ = ["Delayed", "among", "catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
 
 _DOCUMENTS = 1000
 _BYTES = 32 * 1024 * 1024
@@ -97,6 +98,16 @@ def let_wait(connection: sa.Connection, numbers: Collection[int], first_version:
         due_at = datetime.now(UTC) + timedelta(seconds=delay)
         row = {"due_at": due_at, "first_version": first_version, "last_version": version_of(connection)}
         connection.execute(sa.insert(tables.waiting_document), [{"document": number, **row} for number in numbers])
+
+
+def among(store: Database, scope: Scope, numbers: Collection[int]) -> set[int]:
+    """Of some documents, the numbers that wait for a subscription of a scope."""
+    known = tables.subscription.c
+    is_reader = known.delay_seconds.is_not(None) & (known.stream.is_(None) | (known.stream == _document.stream))
+    query = sa.select(_waiting.document).where(_waiting.document.in_(numbers), _document.number == _waiting.document)
+    query = query.where(sa.exists().where(is_reader, IS_IN_FORCE, scope.owns_row(known.subscription_id)))
+    with store.reading() as connection:
+        return set(connection.scalars(query))
 
 
 def match_waiting(

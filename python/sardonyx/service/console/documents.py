@@ -26,6 +26,7 @@ from sardonyx.service.delivery import timed
 from sardonyx.service.rules import invoices_paid_by, states_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
+from sardonyx.store import waiting
 from sardonyx.store.outcomes import DocumentOutcomes
 from sardonyx.store.service.names import first_names
 
@@ -85,6 +86,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             settled=settled,
             messages={message.number: message for message in messages},
             is_withheld=bool(DocumentOutcomes(account.references.lookup.source).withheld([number])),
+            is_waiting=bool(waiting.among(account.store, account.scope, [number])),
             suppressed=suppressed,
             offered_alerts=first_names(account, _OFFERED_ALERTS),
             timed=timed,

@@ -121,7 +121,8 @@ def _outcome(row: Row) -> str:
     if row.candidate.is_sample:
         return "sample"
     is_notification = row.candidate.number is None and row.candidate.due is None
-    return row.event or ("matched" if row.notifications or is_notification else _NO_MATCH)
+    unmatched = "not matched yet" if row.is_waiting else _NO_MATCH
+    return row.event or ("matched" if row.notifications or is_notification else unmatched)
 
 
 @cache

@@ -17,6 +17,7 @@ from sardonyx.service.console.summary import facts_of, notice_title, profile_of
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.text import cut
 from sardonyx.service.rules import RequestState
+from sardonyx.store import waiting
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.document_search import Candidate
@@ -44,6 +45,8 @@ class Row:
     match: Match | None = None
     state: RequestState | None = None
     is_searched_for_payments: bool = False
+    is_waiting: bool = False
+    """Whether a subscription with a delay has yet to be matched with the document."""
 
     @property
     def notifications(self) -> int:
@@ -85,7 +88,7 @@ def _read(account: Account, stream: str, payload: bytes) -> tuple[Profile, Facts
 
 
 def add_outcomes(account: Account, rows: Sequence[Row], *, are_matches: bool, subscription_id: str = "") -> None:
-    """Fill in `document`, and for the rows of notifications also `match`."""
+    """Fill in `document` and `is_waiting`, and for the rows of notifications also `match`."""
     if not rows:
         return
     numbers = [row.candidate.number for row in rows if row.candidate.number]
@@ -95,7 +98,9 @@ def add_outcomes(account: Account, rows: Sequence[Row], *, are_matches: bool, su
         positions = [row.candidate.position for row in rows]
         page = match_page(account, subscription_id or None, limit=len(rows), numbers=positions)
         matches = {match.number: match for match in page.matches}
+    unmatched = waiting.among(account.store, account.scope, numbers)
     for row in rows:
+        row.is_waiting = row.candidate.number in unmatched
         row.document, row.match = documents.get(row.candidate.number or 0), matches.get(row.candidate.position)
 
 
