@@ -222,9 +222,37 @@ def test_queries_of_any_length_in_csv(tmp_path: Path) -> None:
 def test_defaults_fill_in_what_is_not_said(tmp_path: Path) -> None:
     path = write(tmp_path / "s.yaml", YAML)
     rows, _ = everything(path, Defaults(namespaces={"q": "urn:q"}, stream="s", ignore_namespaces=True))
-    assert [row["namespaces"] for row in rows] == ['{"q": "urn:q"}', '{"p": "urn:p"}'] + ['{"q": "urn:q"}'] * 2
+    shared = {"q": "urn:q"}
+    assert [json.loads(row["namespaces"]) for row in rows] == [shared, shared | {"p": "urn:p"}, shared, shared]
     assert [row["stream"] for row in rows] == ["s", "s", "news", "s"]
     assert [row["ignore_namespaces"] for row in rows] == [True] * 4
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("s.yaml", "- {id: s, query: '/feed/dc:x', namespaces: {dc: 'urn:dc'}}"),
+        (
+            "s.yaml",
+            "namespaces: {a: 'urn:a'}\nsubscriptions: [{id: s, query: '/feed/dc:x', namespaces: {dc: 'urn:dc'}}]",
+        ),
+        ("s.jsonl", '{"id": "s", "query": "/feed/dc:x", "namespaces": {"dc": "urn:dc"}}'),
+        ("s.csv", 'id,query,namespaces\ns,/feed/dc:x,"{""dc"": ""urn:dc""}"'),
+    ],
+    ids=["list", "shared", "jsonl", "csv"],
+)
+def test_a_subscription_with_prefixes_gets_the_other_defaults(tmp_path: Path, name: str, text: str) -> None:
+    path = write(tmp_path / name, text)
+    for_all = {"": "urn:atom", "dc": "urn:other"}
+    for defaults in (Defaults(for_all), Defaults({"": "urn:other"}, filter_namespaces=for_all)):
+        broker, _ = open_broker(path, defaults=defaults)
+        assert broker.match("<feed xmlns='urn:atom'><x xmlns='urn:dc'/></feed>") == ["s"]
+
+
+def test_defaults_do_not_hide_a_repeated_prefix(tmp_path: Path) -> None:
+    path = write(tmp_path / "s.csv", 'id,query,namespaces\ns,/p:a,"{""p"": ""urn:1"", ""p"": ""urn:2""}"')
+    _, report = open_broker(path, defaults=Defaults({"q": "urn:q"}))
+    assert ["occurs twice" in letter.message for letter in report.refused] == [True]
 
 
 def test_yaml_shares_namespaces(tmp_path: Path) -> None:

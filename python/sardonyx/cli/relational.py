@@ -132,7 +132,7 @@ def relational() -> None:
 @common.sources_option()
 @click.option(
     "-n", "--namespace", "namespaces", multiple=True, callback=common.pairs("PREFIX=URI"), metavar="PREFIX=URI",
-    help="Bind a prefix for subscriptions that bring no namespaces of their own. May be repeated.",
+    help="Bind a prefix for all subscriptions that do not bind it. May be repeated.",
 )  # fmt: skip
 @click.option(
     "--delay", type=click.FloatRange(min=0, min_open=True), callback=_delay, metavar="SECONDS",

@@ -22,7 +22,15 @@ from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.partitions import with_partition
 from sardonyx.subscriptions.restrictions import RESTRICTIONS, unapplied
 from sardonyx.subscriptions.switches import is_switch
-from sardonyx.subscriptions.tabular import LACKING, PAUSED, SubscriptionBatch, from_table, lacking_bits, refusing
+from sardonyx.subscriptions.tabular import (
+    LACKING,
+    PAUSED,
+    SubscriptionBatch,
+    apply_defaults,
+    from_table,
+    lacking_bits,
+    refusing,
+)
 from sardonyx.system.json_objects import RepeatedNameError, check_names
 
 __all__ = [
@@ -165,7 +173,8 @@ def from_fields(table: pa.Table, options: ReadOptions, locate: Callable[[int], s
     """A batch from a table of subscriptions whose columns are named in any spelling. Raises `InvalidFieldError`."""
     table = with_partition(table, options.partition)
     table = table.rename_columns(SUBSCRIPTIONS.field_names(table.column_names))
-    rows = from_table(with_plain_languages(table), options.defaults, locate).table
+    given = from_table(with_plain_languages(table), locate=locate).table
+    rows = apply_defaults(given, options.defaults)
     if options.marks_lacking:
         lacking = pa.scalar(lacking_bits(table.column_names), LACKING.type)
         rows = rows.append_column(LACKING, pa.repeat(lacking, rows.num_rows))
@@ -178,7 +187,7 @@ def from_fields(table: pa.Table, options: ReadOptions, locate: Callable[[int], s
         if options.keeps(name) and pa.types.is_temporal(column.type):
             raise InvalidFieldError(f"column {name!r} has type {column.type}; use numbers or text")
         cells[name] = _cells(column)
-    return with_controls(SubscriptionBatch(rows, locate=locate), cells, options, repeated_prefixes(rows))
+    return with_controls(SubscriptionBatch(rows, locate=locate), cells, options, repeated_prefixes(given))
 
 
 def with_controls(

@@ -154,9 +154,7 @@ def _from_entries(
 ) -> Iterator[SubscriptionBatch]:
     """The rows wait in `spool`, since the namespaces may follow them."""
     defaults, empty = options.defaults or Defaults(), tabular.SCHEMA.empty_table()
-    seen, sharing, rows, has_queries = set(), 0, options.kind.plural, options.kind is SUBSCRIPTIONS
-    row_count = 0
-    shared = tabular.Naming({}, ignore_namespaces=False)
+    seen, row_count, rows, has_queries = set(), 0, options.kind.plural, options.kind is SUBSCRIPTIONS
     batches: list[SubscriptionBatch] | None = None
     for name, value in entries:
         if name in seen:
@@ -166,7 +164,6 @@ def _from_entries(
             if not tabular.is_prefix_map(value):
                 raise SubscriptionFileError(f"{path}: 'namespaces' must map prefixes to URIs or lists of URIs")
             defaults = defaults.binding(value)
-            shared = replace(shared, namespaces=value)
         elif name != rows:
             raise SubscriptionFileError(f"{path}: unknown entry {name!r} beside {rows!r}")
         elif isinstance(value, Iterator) and not has_queries:
@@ -179,14 +176,11 @@ def _from_entries(
                     yield SubscriptionBatch(empty, batch.refused)
                 with pa.ipc.new_stream(spool, batch.table.schema) as writer:
                     writer.write_table(batch.table)
-                sharing += batch.table["namespaces"].null_count
                 row_count += batch.table.num_rows
                 batches.append(replace(batch, table=empty, refused=()))
     if batches is None:
         raise SubscriptionFileError(f"{path}: there must be a list of {rows}; write [] for none")
-    copies = row_count if shared.namespaces else sharing
-    options.check(path, size=copies * len(columns.as_cell(defaults.namespaces)))
+    options.check(path, size=row_count * len(columns.as_cell(defaults.namespaces)))
     spool.seek(0)
     for batch in batches:
-        table = tabular.apply_defaults(pa.ipc.open_stream(spool).read_all(), defaults)
-        yield replace(batch, table=shared.with_prefixes(table))
+        yield replace(batch, table=tabular.apply_defaults(pa.ipc.open_stream(spool).read_all(), defaults))
