@@ -79,14 +79,32 @@ def test_a_join_that_can_use_none_of_the_documents_is_logged(caplog, call, docum
 
 
 @pytest.mark.parametrize("call", CALLS)
-def test_a_missing_stream_is_logged_at_the_first_document(caplog, call):
+@pytest.mark.parametrize(("query", "count"), [("/other", 1), ("/order", 10)])
+def test_a_missing_stream_is_logged_at_once_or_after_ten_matching_documents(caplog, call, query, count):
     broker = Broker()
-    broker.register("all", "/order")
+    broker.register("all", query)
     CALLS[call](broker, ["<order/>"])
     broker.register("shop", "/order", stream="shop")
     for _ in range(2):
-        CALLS[call](broker, ["<order/>"])
+        CALLS[call](broker, ["<order/>"] * count)
         assert ["such as 'shop', do not see it" in message for message in caplog.messages] == [True]
+
+
+@pytest.mark.parametrize("in_one_call", [False, True])
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize("has_join", [False, True])
+def test_a_program_may_mix_documents_with_and_without_a_stream(caplog, in_one_call, step, has_join):
+    broker = Broker()
+    broker.register("ping", "/ping")
+    documents = [Document("1", "<ping/>"), Document("2", "<order/>", "shop")][::step]
+    if has_join:
+        broker.register("unanswered", ALARM, language="xscl")
+    broker.register("shop", "/order", stream="shop")
+    for part in [documents] if in_one_call else [documents[:1], documents[1:]]:
+        broker.publish_many(part)
+    broker.register("news", "/item", stream="news")
+    broker.publish_many(["<other/>"] * 10)
+    assert caplog.messages == []
 
 
 def test_documents_with_a_stream_get_no_warning(caplog):

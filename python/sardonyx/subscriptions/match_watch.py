@@ -36,6 +36,7 @@ class MatchWatch:
         self._samples: list[Sample] = []
         self._stream_checks_left = _STREAM_CHECKS
         self._is_stream_check_due = losses.wants("no_stream")
+        self._streamless_count = 0
         self._pending_warning: str | None = None
         self._awaits_match = losses.wants("likely_cause")
         self.is_waiting = self._awaits_match
@@ -44,6 +45,7 @@ class MatchWatch:
         """Must follow each registration, after the index was told of the relative paths."""
         with self._lock:
             self._is_stream_check_due = self._stream_checks_left > 0 and self._losses.wants("no_stream")
+            self._streamless_count = 0
             self._update()
 
     def replace_pending_warning(self, warning: str | None) -> str | None:
@@ -56,7 +58,7 @@ class MatchWatch:
 
     def see(self, payload: bytes | str, stream: str | None, *, has_matched: bool) -> None:
         """Note the answer for one document."""
-        self._see([Sample(payload, stream)], 1, lacks_stream=stream is None, has_matched=has_matched)
+        self._see([Sample(payload, stream)], 1, has_stream=stream is not None, has_matched=has_matched)
 
     def see_documents(self, documents: Sequence[Document], *, has_matched: bool) -> None:
         """Note the answer for some documents."""
@@ -65,8 +67,8 @@ class MatchWatch:
             for each in documents[:_FIRST_DOCUMENTS]
             if each.payload and (isinstance(each.payload, bytes) or is_unicode(each.payload))
         )
-        lacks_stream = any(document.stream is None for document in documents)
-        self._see(samples, len(documents), lacks_stream=lacks_stream, has_matched=has_matched)
+        has_stream = any(document.stream is not None for document in documents)
+        self._see(samples, len(documents), has_stream=has_stream, has_matched=has_matched)
 
     def see_columns(self, payloads: pa.Array | pa.ChunkedArray, streams: pa.Array | None, *, has_matched: bool) -> None:
         """Note the answer for a column of documents."""
@@ -75,10 +77,10 @@ class MatchWatch:
             for row, payload in enumerate(payloads[:_FIRST_DOCUMENTS])
             if payload.is_valid and payload.as_buffer().size <= SAMPLE_BYTES
         )
-        lacks_stream = streams is None or streams.null_count > 0
-        self._see(samples, len(payloads), lacks_stream=lacks_stream, has_matched=has_matched)
+        has_stream = streams is not None and streams.null_count < len(streams)
+        self._see(samples, len(payloads), has_stream=has_stream, has_matched=has_matched)
 
-    def _see(self, samples: Iterable[Sample], count: int, *, lacks_stream: bool, has_matched: bool) -> None:
+    def _see(self, samples: Iterable[Sample], count: int, *, has_stream: bool, has_matched: bool) -> None:
         if not count:
             return
         mistakes: dict[str, tuple[object, ...]] = {}
@@ -86,7 +88,7 @@ class MatchWatch:
             if self._pending_warning is not None:
                 mistakes["on_use"] = (self._pending_warning,)
                 self._pending_warning = None
-            if self._is_stream_check_due and (stream := self._unread_stream(lacks_stream)) is not None:
+            if self._is_stream_check_due and (stream := self._unread_stream(count, has_stream, has_matched)):
                 mistakes["no_stream"] = (stream,)
             if self._losses.wants("misplaced_paths") and (warning := misplaced_paths(self._index)):
                 mistakes["misplaced_paths"] = (warning,)
@@ -98,11 +100,19 @@ class MatchWatch:
         for kind, values in mistakes.items():  # without the lock, since a handler of the log may call the broker
             self._losses.mistake(kind, *values)
 
-    def _unread_stream(self, lacks_stream: bool) -> str | None:
-        """If a document lacks a stream, a stream that some subscription reads."""
-        self._is_stream_check_due = False
-        if not lacks_stream:
+    def _unread_stream(self, count: int, has_stream: bool, has_matched: bool) -> str | None:
+        """A stream that some subscription reads, if the program seems to give its documents no streams.
+
+        A program may mix documents with and without a stream, so a few that match something show no mistake.
+        """
+        if has_stream:
+            self._stream_checks_left = 0
+            self._is_stream_check_due = False
             return None
+        self._streamless_count += count
+        if has_matched and self._streamless_count < _FIRST_DOCUMENTS:
+            return None
+        self._is_stream_check_due = False
         self._stream_checks_left -= 1
         return next((name for name, _ in self._index.input_streams()), None)
 
