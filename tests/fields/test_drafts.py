@@ -241,7 +241,7 @@ def test_a_type_that_drops_a_spelling_is_named(name, texts, message, options, ca
 @pytest.mark.parametrize(
     ("early", "late", "message"),
     [
-        ("3.9", "3.10", "1 value is in the column 'rescued', most often from /r/a/@b"),
+        ("3.9", "3.10", "3.9 and 3.10"),
         (
             "Mon, 04 May 2026 11:00:00 GMT",
             "Mon, 04 May 2026 11:00:00 EST",

@@ -83,30 +83,13 @@ def test_amounts_stay_numbers(name, texts):
     assert column(texts, name) == list(map(Decimal, texts))
 
 
-@NAMES
-@pytest.mark.parametrize("name", ["rev", "firmware"])
-def test_a_saved_draft_keeps_a_later_version_apart(name, names, caplog):
-    assert list(map(str, column(["1.1", "1.2"], name, names=names))) == ["1.1", "1.2"]
-    later = [f"<r><{name}>{text}</{name}></r>" for text in ("1.1", "1.10")]
-    rows = read_tables(later, "draft.yaml")["documents"].to_pylist()
-    assert [(str(row[name]), row["rescued"]) for row in rows] == [
-        ("1.1", None),
-        ("1.1", [{"path": f"/r/{name}", "text": "1.10"}]),
-    ]
-    assert [message.partition(",")[0] for message in caplog.messages] == ["1 value is in the column 'rescued'"]
-
-
-@NAMES
-@pytest.mark.parametrize("texts", [["1.5", "2"], ["1.5", "2.25"], ["2", "1.5"]])
-def test_later_numbers_widen_a_column_with_one_decimal_place(texts, names):
-    assert column(texts, names=names, samples=1) == list(map(Decimal, texts))
-    assert "exact_scale" not in Path("draft.yaml").read_text("utf-8")
-
-
-@pytest.mark.parametrize("samples", [1, 1000])
-@pytest.mark.parametrize("texts", [["1.5", "-1.5"], ["1.5", "120.5"]])
-def test_measurements_with_one_decimal_place_leave_room_for_two(texts, samples):
-    assert list(map(str, column(texts, samples=samples))) == [f"{text}0" for text in texts]
+@pytest.mark.parametrize("name", ["temp", "stars"])
+def test_a_saved_draft_of_tenths_takes_other_numbers(name, caplog):
+    column(["1.5", "21.5"], name)
+    texts = ["1.25", "2", "3.5"]
+    rows = read_tables([f"<r><{name}>{text}</{name}></r>" for text in texts], "draft.yaml")["documents"].to_pylist()
+    assert [(row[name], row["rescued"]) for row in rows] == [(Decimal(text), None) for text in texts]
+    assert caplog.messages == []
 
 
 def test_the_root_can_name_an_amount():

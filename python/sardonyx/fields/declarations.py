@@ -26,8 +26,8 @@ __all__ = [
 
 type FieldSpec = str | Sequence[str] | Mapping[str, Any]
 """A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `text`,
-`format`, `time_zone`, `decimal_mark`, `exact_scale`, `trim` and `null_values`; a mapping with `fields`, and `path` (a
-struct) or `each` (an array of structs); or a mapping with the `type` `rescued`, and optionally `ignore`."""
+`format`, `time_zone`, `decimal_mark`, `trim` and `null_values`; a mapping with `fields`, and `path` (a struct) or
+`each` (an array of structs); or a mapping with the `type` `rescued`, and optionally `ignore`."""
 
 MOST_LEVELS = 16
 """How deep structs may be nested."""
@@ -86,7 +86,6 @@ _OPTIONS = {
         lambda kind: pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind),
         "numbers",
     ),
-    "exact_scale": (pa.types.is_decimal, "decimals"),
     "trim": (_SCALARS["string"].equals, "the type string"),
     "null_values": (lambda _kind: True, "all types but xml"),
 }
@@ -194,7 +193,7 @@ def null_texts(given: object) -> list[str]:
 
 def _is_option(key: object, value: object) -> bool:
     """Whether the declaration of a value may have this entry. `null_texts` checks its own option."""
-    if key in ("trim", "exact_scale"):
+    if key == "trim":
         return isinstance(value, bool)
     if key == "format":
         return isinstance(value, str) or (bool(value) and _are_texts(value))

@@ -301,8 +301,6 @@ def _value_field(node: Node, path: str, steps: Steps, role: Role, *, is_array: b
         drafted.options["type"] = f"array<{value.name}>" if is_array else value.name
     if value.formats:
         drafted.options["format"] = list(value.formats) if len(value.formats) > 1 else value.formats[0]
-    if value.has_exact_scale:
-        drafted.options["exact_scale"] = True
     if node.text:
         drafted.options["text"] = node.text
     return drafted

@@ -47,7 +47,6 @@ _MEASURE = re.compile(
     r"|lat|latitude|lon|lng|longitude|ele|elevation|altitude|depth|angle|speed|temperature|pressure|magnitude)(?:_|$)"
 )
 """The same for measurements."""
-_EARLY_VERSION = re.compile(r"[0-9]{1,2}\.[0-9]")
 _YEAR_OR_ROUND = re.compile(r"1[0-9]{3}|20[0-9]{2}|[0-9]{1,4}000")
 _TELLING_VALUES = {4: 8, 5: 3, 6: 3, 7: 3, 8: 1}
 """For each width in digits, how many different values of just that width suggest a code. Greater widths count as 8."""
@@ -93,7 +92,6 @@ class TypeGuess:
         self._kinds: set[str] = set()
         self._digits = self._scale = 0
         self._written_digits = 0, 0
-        self._has_only_tenths = True
         self._same_width: set[str] | None = set()
         """A few different values, as long as all are digits of one width."""
         self._fitting_formats: set[tuple[str, ...]] = set()
@@ -114,7 +112,6 @@ class TypeGuess:
             if digits := _DIGITS.fullmatch(text):
                 whole, fraction = self._written_digits
                 self._written_digits = max(whole, len(digits[1])), max(fraction, len(digits[2] or ""))
-            self._has_only_tenths = self._has_only_tenths and _EARLY_VERSION.fullmatch(text) is not None
             if "string" not in self._kinds:
                 self._kinds.add(self._kind(text))
             if () not in self._fitting_formats:
@@ -160,14 +157,7 @@ class TypeGuess:
         if name == "string":
             may_be_dates = () not in self._fitting_formats and not self._is_code
             return self.example is None or may_be_dates or not self._has_text
-        if name.startswith("decimal"):
-            return self._looks_like_early_versions
         return name == "bigint" and self._same_width is not None and self._digits >= min(_TELLING_VALUES)
-
-    @property
-    def _looks_like_early_versions(self) -> bool:
-        """Whether all values are such as 1.1, so that a later 1.10 may be another value."""
-        return self._has_only_tenths and not self.is_amount
 
     @property
     def _has_text(self) -> bool:
@@ -210,8 +200,6 @@ class TypeGuess:
         is_fractional = name == "double" or name.startswith("decimal")
         if is_fractional and not self.is_amount and _may_be_versions(self._spellings, name.endswith(",2)")):
             return ValueType(remark=f"{remark}; {self._spellings['padded_tenth']} may be a version or a code")
-        if name.startswith("decimal") and self._looks_like_early_versions:
-            return ValueType(name.replace(f",{_USUAL_SCALE})", ",1)"), remark=remark, has_exact_scale=True)
         if name == "string" and (formats := self._date_formats()):
             is_partial = any("d" not in pattern for pattern in formats)
             return ValueType("date", formats, remark + "; a missing day becomes 1" * is_partial)
@@ -247,8 +235,7 @@ def lost_spelling(field: Field, spellings: Mapping[str, str], has_comma: bool) -
     if has_comma and _may_be_grouped(spellings):
         return f"takes the point in {spellings['grouped']} for a decimal point, but other values have a decimal comma"
     shows_two_places = pa.types.is_decimal(field.item_type) and field.item_type.scale == len("10")
-    is_kept = field.options.get("exact_scale")  # by the rescued column
-    if is_kept or is_amount(field.full_path) or not _may_be_versions(spellings, shows_two_places):
+    if is_amount(field.full_path) or not _may_be_versions(spellings, shows_two_places):
         return ""
     values = " and ".join(filter(None, (spellings.get("tenth"), spellings["padded_tenth"])))
     return f"takes {values} for numbers (are they versions or codes? If they are measurements, nothing is lost)"

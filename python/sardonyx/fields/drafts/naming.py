@@ -34,7 +34,7 @@ class DraftedField:
     path: str
     steps: Steps
     role: Role = "node"
-    options: dict[str, bool | str | list[str]] = field(default_factory=dict)
+    options: dict[str, str | list[str]] = field(default_factory=dict)
     """The keys of its declaration beside `path`, such as `type`."""
     remark: str = ""
     members: list[DraftedField] = field(default_factory=list)

@@ -35,8 +35,6 @@ class ValueType:
     """The most digits that the samples have before and after a decimal point."""
     spellings: dict[str, str] = field(default_factory=dict)
     """The first sample with each of the `_core.FieldReader.spellings`."""
-    has_exact_scale: bool = False
-    """Whether a decimal with another number of decimal places may mean something else, as 1.10 beside 1.1."""
 
 
 @dataclass
