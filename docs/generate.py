@@ -256,7 +256,7 @@ def alternatives(*names: str) -> str:
 HTTP_API = """\
 Send an [API key](../guides/tenants.md#create-api-keys) with the route's scope as `Authorization: Bearer KEY`.
 Every `GET` route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
-[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](limits.md#fixed-limits).
+[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](service.md#fixed-limits).
 A query parameter that looks like a filter or field which the route does not have gets the status 422.
 So does a parameter with several values. Other unknown parameters are ignored.
 `GET /v1/openapi.json` returns this reference as OpenAPI, from which you can
