@@ -20,10 +20,14 @@ def invoice(number: int, price: str = "2.5") -> str:
     return f"<invoice n='{number}'><day>0001-01-01</day>{line * (number % 3)}</invoice>"
 
 
+def record(number: int) -> str:
+    """An invoice of `dump`. One has a price that is no number."""
+    return invoice(number, "2.5" if number != 1 else "free")
+
+
 def dump(count: int) -> str:
-    """With one price that is no number, and comments that look like records."""
-    records = (invoice(number, "2.5" if number != 1 else "free") for number in range(count))
-    return f"<all>{'<!-- <invoice> -->'.join(records)}</all>"
+    """With comments that look like records."""
+    return f"<all>{'<!-- <invoice> -->'.join(map(record, range(count)))}</all>"
 
 
 def converted(folder: Path, **options) -> dict[str, list[dict]]:

@@ -15,7 +15,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx import Broker, Document
-from tests.spark.pipeline.invoices import converted, dump, invoice, written
+from tests.spark.pipeline.invoices import converted, dump, record, written
 from tests.spark.spark_support import drop, in_folder
 
 JAVA = """#!/bin/bash
@@ -67,7 +67,7 @@ def test_a_killed_executor_speculation_ctrl_c_and_a_restart_in_a_folder_and_on_s
     assert (tmp_path / "faults").read_text().split() == ["kill_executor", "straggle", "press_ctrl_c"] * 2
     tables, broker = converted(local / "in", record="invoice", linked=True), Broker()
     broker.register("1", "/invoice[line]")
-    documents = [Document(row["document_id"], invoice(row["number"])) for row in tables["documents"]]
+    documents = [Document(row["document_id"], record(row["number"])) for row in tables["documents"]]
     for root, uri in ((local, local), (copy, f"s3a://{bucket.name}")):
         report = broker.publish_many([in_folder(f"{uri}/in", each) for each in documents])
         notifications = sorted(each.notification_id for each in report)

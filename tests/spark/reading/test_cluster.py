@@ -60,10 +60,12 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture(params=["folder", "s3"])
 def publish(request, cluster, tmp_path):
-    """A function that makes the files of a folder available, and returns their path."""
+    """A function that makes the new files of a folder available, and returns their path."""
+    uploaded = set()
 
     def upload(folder):
-        for file in filter(Path.is_file, folder.rglob("*")):
+        for file in set(filter(Path.is_file, folder.rglob("*"))) - uploaded:
+            uploaded.add(file)
             cluster[1].put_object(Key=f"{tmp_path.name}/{file.relative_to(folder)}", Body=file.read_bytes())
         return f"s3a://{cluster[1].name}/{tmp_path.name}"
 
