@@ -38,10 +38,10 @@ def back(text="RETOUR", amount=100, day=2, **options):
     return returned(text, amount=amount, day=f"2026-05-{day:02}", **options)
 
 
-def own(text, amount, ref=""):
+def own(text, amount, ref="", currency="EUR"):
     """A transaction of a batch."""
     references = ref and f"<Refs><AcctSvcrRef>{ref}</AcctSvcrRef></Refs>"
-    return transaction(text, more=f"{references}<Amt Ccy='EUR'>{amount}</Amt>")
+    return transaction(text, more=f"{references}<Amt Ccy='{currency}'>{amount}</Amt>")
 
 
 def page(*transactions, total=100, kind="053"):
@@ -51,6 +51,7 @@ def page(*transactions, total=100, kind="053"):
 
 A = bill("A-1")
 B = bill("B-1")
+IN_DOLLARS = bill("A-1", currency="USD")
 LOOSE = credit("C-1", 40, "")
 RENT = [bill(f"M-{month}", reference="Flat 7", issued=f"2026-0{month}-01") for month in (3, 1, 2)]
 HALF = paid("A-1", 50)
@@ -132,6 +133,18 @@ CASES = {
     "a page that comes twice": ([A, *[page(own("A-1", 25), own("B-1", 25))] * 2], {"A-1": "75 partly_paid"}),
     "a page with other texts in another kind of message": (
         [A, page(own("A-1", 50)), page(own("Invoice A-1", 50), kind="054")], {"A-1": "50 partly_paid"}),
+    "pages that repeat a reference with another text": (
+        [A, *(page(own(text, 50, "1"), total=200) for text in ("A-1", "Invoice A-1"))], {"A-1": "50 partly_paid"}),
+    "pages whose transactions have the entry's reference": (
+        [A, B, *(page(own(name, 100, "77"), total=200) for name in ("A-1", "B-1"))], {}),
+    "a whole batch in another currency is no page": (
+        [IN_DOLLARS, *(page(own(text, 50, "", "USD"), own("B-1", 70, "", "USD")) for text in ("A-1", "Invoice A-1"))],
+        {"A-1": "50 partly_paid"}),
+    "nor is a batch that is partly in another currency": (
+        [A, *(page(own(text, 50), own("B-1", 70, "", "USD"), total=110) for text in ("A-1", "Invoice A-1"))],
+        {"A-1": "50 partly_paid"}),
+    "pages in another currency with the bank's references": (
+        [IN_DOLLARS, *(page(own("A-1", 50, ref, "USD"), own("B-1", 70, f"{ref}b", "USD")) for ref in "12")], {}),
     "pages that overlap": (
         [A, *(page(*(own(f"A-1 part {at}", 20) for at in ats), total=80) for ats in ((1, 2, 3), (3, 4), (2, 3)))],
         {"A-1": "20 partly_paid"}),

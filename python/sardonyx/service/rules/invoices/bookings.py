@@ -42,6 +42,11 @@ def _amount_in_entry(booking: Booking) -> Decimal:
     return next((money.amount for money in booking.totals if money.currency == booking.entry_currency), Decimal())
 
 
+def _own_reference(booking: Booking) -> str:
+    """Some banks repeat the reference of an entry in each of its transactions."""
+    return "" if booking.reference == booking.entry_reference else booking.reference
+
+
 def _identity_in_batch(booking: Booking) -> Hashable | None:
     """Transactions of a batch with equal amounts are counted. None if a booking stands for its whole entry."""
     if booking.batch_position or booking.listed_amount is not None:
@@ -64,7 +69,13 @@ def _content(booking: Booking) -> Hashable:
 
 
 def with_batch_positions(bookings: Sequence[Booking]) -> list[Booking]:
-    """The bookings of one message, each with its `batch_position` and `listed_amount`."""
+    """The bookings of one message, each with its `batch_position` and `listed_amount`.
+
+    If a transaction lacks an amount in its entry's currency, the message may have the whole batch. It then counts as
+    a page only if the bank's references tell its transactions from the transactions of other pages.
+    """
+    unmeasured = {_entry_identity(booking) for booking in bookings if not _amount_in_entry(booking)}
+    maybe_whole = unmeasured & {_entry_identity(booking) for booking in bookings if not _own_reference(booking)}
     sizes = Counter(map(_entry_identity, bookings))
     sums = defaultdict[Hashable, Decimal](Decimal)
     for booking in bookings:
@@ -74,7 +85,9 @@ def with_batch_positions(bookings: Sequence[Booking]) -> list[Booking]:
     for booking in bookings:
         if (identity := _entry_identity(booking)) is not None and sizes[identity] > 1:
             positions[identity] += 1
-        is_partial = identity is not None and sums[identity] < (booking.entry_amount or 0)
+        is_partial = (
+            identity is not None and identity not in maybe_whole and sums[identity] < (booking.entry_amount or 0)
+        )
         listed_amount = sums[identity] if is_partial else None
         found.append(replace(booking, batch_position=positions[identity], listed_amount=listed_amount))
     return found
@@ -172,7 +185,7 @@ class _Pages:
 
     def add(self, page: Sequence[Booked]) -> bool:
         """Add the transactions of a page, if the entry has room for them."""
-        equals = _grouped(page, lambda booking: (booking.reference, _content(booking)))
+        equals = _grouped(page, lambda booking: (_own_reference(booking) or _content(booking), _amount(booking)))
         repeated = [booked for key, group in equals.items() for booked in group[: len(self._equals.get(key, ()))]]
         added = (page[0].booking.listed_amount or 0) - sum(_amount_in_entry(booked.booking) for booked in repeated)
         if added > self._unlisted and len(repeated) < len(page):
