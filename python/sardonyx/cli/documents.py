@@ -43,9 +43,12 @@ EXTRACT = click.option(
     help="The input is JSON messages, and this field of each holds the document, as text or Base64: /data/xml.",
 )  # fmt: skip
 PAYLOAD = click.option(
-    "--payload", default="payload", show_default=True, metavar="COLUMN",
+    "--payload",
+    default="payload",
+    show_default=True,
+    metavar="COLUMN",
     help="The column that holds the documents in Parquet and JSON Lines files.",
-)  # fmt: skip
+)
 PROFILE = click.option(
     "--profile", "profile_name", metavar="NAME",
     help="The format of the documents: cap, ubl, camt, ... or a profile's folder. Binds its prefixes, unwraps its "

@@ -63,9 +63,12 @@ NAMES = click.option(
     "hold. A short name, such as iban, may mean another path in other files.",
 )  # fmt: skip
 NULL_VALUES = click.option(
-    "--null-value", "null_values", multiple=True, metavar="TEXT",
+    "--null-value",
+    "null_values",
+    multiple=True,
+    metavar="TEXT",
     help="A text that means null in the drafted columns, such as N/A. May be repeated.",
-)  # fmt: skip
+)
 ALL_STRINGS = click.option("--all-strings", is_flag=True, help="Draft each value as a string, without a type.")
 FIELD_LANGUAGE = click.option(
     "--field-language", type=click.Choice(["xpath", "xpath3"]),
