@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import lzma
+import shutil
 import sqlite3
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +22,7 @@ from click.testing import CliRunner
 from sardonyx import Document
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
+from sardonyx.profiles import Profile
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import SavedIndex, Store, match_waiting
@@ -28,6 +30,7 @@ from sardonyx.store.db import engines, schema
 from sardonyx.store.db.database import may_read_extras
 from sardonyx.store.db.schema import _known_revisions
 from sardonyx.store.following import StoreReader, open_served
+from sardonyx.store.interests import read_active
 from tests.releases.writers.sql import ORDER, insert
 from tests.service.conftest import make, soon
 from tests.service.receiver import receiving
@@ -225,6 +228,28 @@ def test_a_writer_that_may_not_migrate(installed: str) -> None:
         assert [each.subscription_id for each in found if each.document_id == "memo"] == ["at once", "later"]
         assert may_read_extras(store.engine)
         assert store.unregister(["at once", "later"]) == []
+
+
+def test_a_prefilter_that_may_read_only_the_subscriptions_keeps_working(installed: str) -> None:
+    readable = "alembic_version, store, subscription, unregistered"
+    sql(installed, "CREATE ROLE prefilter LOGIN", f"GRANT SELECT ON {readable} TO prefilter")
+    Store(installed).close()
+    with (
+        StoreReader(installed.replace("postgres@", "prefilter@")).opened() as store,
+        closing(store),
+        store.reading() as connection,
+        read_active(connection, 0) as changes,
+    ):
+        assert "big" in [name for part in changes.registered for name in part["subscription_id"].to_pylist()]
+
+
+def test_the_service_refuses_a_wrong_profile_before_it_migrates(old: Database, tmp_path: Path) -> None:
+    folder = shutil.copytree(Profile.load("ubl").folder, tmp_path / "own")
+    with (folder / "profile.yaml").open("a") as file:
+        file.write("\nkeep_uploads: true\n")
+    store = old if isinstance(old, str) else f"sqlite:///{old}"
+    with unchanged(old, may_add=False), pytest.raises(SettingsError, match="keep_uploads"):
+        make(tmp_path / "data", store=store, streams={"invoices": {"profile": str(folder)}})
 
 
 def test_followers_require_a_current_store(old: Database) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from sardonyx.model import Subscription
+from sardonyx.profiles import Profile
 from sardonyx.publishing.clocks import with_clocks
 from sardonyx.publishing.remarks import Remarks
 from sardonyx.publishing.settings import StreamRules
@@ -41,7 +42,7 @@ from sardonyx.store.service.delivery.claim import Claim
 from sardonyx.store.service.delivery.lock import ServiceLock
 from sardonyx.store.service.maintenance.opening import open_store
 
-__all__ = ["Ledgers", "Stages"]
+__all__ = ["Ledgers", "Stages", "check_before_opening"]
 
 
 class Ledgers(Protocol):
@@ -76,6 +77,16 @@ class Ledgers(Protocol):
         """Delete the facts that no stored document needs."""
 
 
+def check_before_opening(settings: ServiceSettings) -> None:
+    """Raise `SettingsError` for a wrong profile, cluster, site or key file, before the store is made or migrated."""
+    read_key_file(settings.data / "key")
+    for stream in settings.streams.values():
+        if stream.profile is not None:
+            Profile.load(stream.profile)
+    clusters_of(settings)
+    site_of(settings)
+
+
 class Stages:
     """What all accounts of a service share: intake, publishing, the log and delivery, over one store.
 
@@ -88,9 +99,7 @@ class Stages:
     def __init__(self, settings: ServiceSettings, clock: Clock, lock: ServiceLock | None) -> None:
         """Open the store, or make it; with its `lock`, claim it before anything is loaded. Raises `SettingsError`."""
         self.clock = clock
-        # Wrong settings, and a file of the user's under the name of the key, are refused before the first write.
-        read_key_file(settings.data / "key")
-        clusters_of(settings)
+        check_before_opening(settings)
         self.site = site_of(settings)
         self.in_force = None if self.site is None else InForce()
         self.channels = Channels(settings, clock, WebhookTransport)

@@ -19,18 +19,16 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from sardonyx import __version__
 from sardonyx.errors import SettingsError
-from sardonyx.profiles import Profile
 from sardonyx.service.api import shortcut
 from sardonyx.service.app import create_app
 from sardonyx.service.clock import Clock
-from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
 from sardonyx.service.connectors.webhook.transport import WebhookTransport
 from sardonyx.service.delivery.channels import Channels
 from sardonyx.service.operations.listener import Listener, address_of
 from sardonyx.service.operations.standby import stand_by
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.service.tenants.keys import read_key_file
+from sardonyx.service.wiring import check_before_opening
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.service.delivery.lock import ServiceLock
@@ -179,12 +177,7 @@ def _open(
         service.claim()
         return service
     # What `Service` would refuse must not come to light only at a takeover.
-    read_key_file(settings.data / "key")
-    for stream in settings.streams.values():
-        if stream.profile is not None:
-            Profile.load(stream.profile)
-    clusters_of(settings)
-    site_of(settings)
+    check_before_opening(settings)
     Channels(settings, Clock(), WebhookTransport)
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
     if on_wait is not None:

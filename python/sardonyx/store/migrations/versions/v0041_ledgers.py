@@ -40,6 +40,7 @@ def upgrade() -> None:
         *(sa.Column(name, _MOMENT) for name in ("included_at", "unseen_before", "unreadable_at")),
         sa.Column("query_checksum", _NUMBER, nullable=False),
     )
+    copy_privileges(("sardonyx_ledger", "subscription"))  # a prefilter reads it with the subscriptions
     _create(
         "sardonyx_ledger_entry",
         ["entry"],
