@@ -112,8 +112,6 @@ def read_header(
             if positions.setdefault(name, position) != position:
                 raise SubscriptionFileError(f"{place}: there must be one column {name!r}, and there are several")
         elif cell.strip() and kind.field_name(cell) not in kind.ignored:
-            if strict and (meant := get_close_matches(cell, kind.columns, 1, MISSPELLED)):
-                raise SubscriptionFileError(f"{place}: there is no column {cell!r}; did you mean {meant[0]!r}?")
             resembled = kind.resembled_field(cell, kind.extra if options.for_service else ())
             if (strict or options.for_service) and resembled is not None and not _has_field(names, resembled, kind):
                 raise SubscriptionFileError(f"{place}: there is no column {cell!r}; did you mean {resembled!r}?")

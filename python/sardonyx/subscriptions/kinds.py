@@ -60,10 +60,18 @@ class RowKind:
 
         >>> [SUBSCRIPTIONS.resembled_field(each) for each in ("Stream", "languge", "straem", "upstream")]
         ['stream', 'language', 'stream', None]
+
+        A name in `extra` needs a closer likeness, since ordinary words differ from it by one letter.
+
+        >>> [SUBSCRIPTIONS.resembled_field(each, SERVICE_FIELDS) for each in ("endpont", "pasued", "passed")]
+        ['endpoint', 'paused', None]
         """
         name = self.field_name(written).strip().lower()
-        for field in (*self.fields, *extra):
+        for field in self.fields:
             if get_close_matches(name, [field], 1, _MISTYPED if len(name) == len(field) else MISSPELLED):
+                return field
+        for field in extra:
+            if sorted(name) == sorted(field) or get_close_matches(name, [field], 1, MISSPELLED):
                 return field
         return None
 

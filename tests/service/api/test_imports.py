@@ -92,7 +92,7 @@ def test_a_row_has_the_fields_and_prefixes_of_a_put(client: TestClient, service:
 
 
 @pytest.mark.parametrize(
-    ("written", "meant"), [("straem", "stream"), ("Endpont", "endpoint"), ("once_pre", "once_per")]
+    ("written", "meant"), [("straem", "stream"), ("Endpont", "endpoint"), ("once_pre", "once_per"), ("aera", "area")]
 )
 def test_a_misspelt_column_registers_nothing(client: TestClient, written: str, meant: str) -> None:
     row = {"id": "s", "query": "/a", written: "x"}
@@ -100,6 +100,16 @@ def test_a_misspelt_column_registers_nothing(client: TestClient, written: str, m
         assert f"there is no column {written!r}; did you mean {meant!r}?" in send(client, kind, content)["detail"]
     assert send(client, JSON, json.dumps([row]))["refused_count"] == 1
     assert exported(client) == {}
+
+
+def test_the_other_columns_of_a_spreadsheet_are_no_misspellings(client: TestClient) -> None:
+    others = ("team", "name", "notes", "endpoint_owner", "language_code", "query_date", "subscription_date")
+    others += ("passed", "parsed", "display_date", "display_mode", "stream_id", "area_code")
+    row = {"id": "s", "query": "/a"} | dict.fromkeys(others, "x")
+    text = f"{','.join(row)}\n{','.join(row.values())}\n"
+    for kind, content in ((CSV, text), (PARQUET, parquet(pa.Table.from_pylist([row])))):
+        assert send(client, kind, content).get("refused_count") == 0
+    assert list(exported(client)) == ["s"]
 
 
 def test_absent_fields_stay_and_empty_ones_are_cleared(client: TestClient) -> None:
