@@ -260,6 +260,21 @@ def test_a_feed_and_its_stream_must_fit(site, web):
     assert add(operator, f"{web.url}/empty", profile="cap")["stream"] == "alerts"
 
 
+def test_the_format_of_an_empty_feed_is_not_guessed(site, web):
+    operator = plain(site, streams={"alerts": {"profile": "cap"}})
+    for path in ("/a", "/b"):
+        web.put(path, rss())
+    for fields in ({}, {"stream": "new"}):
+        refusal = operator.refused(422, "POST", "/v1/sources", {"url": f"{web.url}/a", **fields})
+        assert "its format cannot be detected" in refusal
+    page = operator.ask("POST", "/sources", data={"url": f"{web.url}/a"}).text
+    assert "its format cannot be detected" in page
+    assert "<details open><summary>More options" in page
+    assert operator.get("/v1/sources") == []
+    assert add(operator, f"{web.url}/a", profile="rss")["stream"] == "feeds"
+    assert [add(operator, f"{web.url}/b", stream=name)["stream"] for name in ("feeds", "alerts")] == ["feeds", "alerts"]
+
+
 def test_messages_have_the_title_of_an_added_feeds_entry(site, web):
     operator = plain(site)
     web.put("/feed", news(1))

@@ -39,6 +39,8 @@ class Place(NamedTuple):
     stream: str
     profile: str | None
     """The format of the documents that the stream takes from feeds; None if it takes their entries."""
+    is_guess: bool = False
+    """Whether the place depends on a format that was not stated, and that the feed has no entry to show."""
 
 
 class StreamChoiceError(SettingsError):
@@ -73,6 +75,8 @@ def place_of(account: Account, stream: str | None, profile: str | None, found: F
         raise SettingsError(f"there is no profile {profile!r}; there are {', '.join(sorted(names))}")
     detected = None if found is None or found.profile is None else found.profile.name
     wanted = next((each.name for each in document_profiles(account) if each.name == (profile or detected)), None)
+    is_empty = found is not None and found.is_feed and found.entry_count == 0
+    is_guess = is_empty and profile is None and _depends_on_format(account, stream)
     if stream is None:
         stream = _default_stream(account, wanted)
     _check_stream(account, stream)
@@ -85,7 +89,14 @@ def place_of(account: Account, stream: str | None, profile: str | None, found: F
         raise SettingsError(
             f"the stream {stream!r} takes {_kind(taken)}, but the feed has {_kind(wanted)}; choose another stream"
         )
-    return Place(stream, taken)
+    return Place(stream, taken, is_guess)
+
+
+def _depends_on_format(account: Account, stream: str | None) -> bool:
+    """Whether a feed's format would choose its stream, or give that stream a profile."""
+    if stream is not None:
+        return stream != _FEEDS and is_new(account, stream)
+    return account.tenant_id is None or len({_taken_by(account, each) for each in open_streams(account)}) > 1
 
 
 def _check_stream(account: Account, stream: str) -> None:

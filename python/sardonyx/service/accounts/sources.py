@@ -213,7 +213,12 @@ async def add(
     """
     assert seen.found.url is not None
     assert seen.place is not None
-    url, (stream, profile) = seen.found.url, seen.place
+    url, (stream, profile, is_guess) = seen.found.url, seen.place
+    if is_guess:
+        raise SettingsError(
+            "the feed has no entries now, so its format cannot be detected; give the profile `rss` for the entries "
+            "themselves, or the format of the documents that they will link to, such as `cap` for public alerts"
+        )
 
     def store() -> SourceKey:
         additions = _Additions(account, every_seconds, _SECONDS, notify_backlog)

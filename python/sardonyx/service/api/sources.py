@@ -182,6 +182,7 @@ def router() -> APIRouter:
         """Add a feed, which is polled from now on. It is fetched first, and refused if it cannot be read.
 
         A site that names several feeds gets 422, with the feeds in `choices`. A feed that the stream has gets 409.
+        A feed without entries needs `profile`, or a `stream` that exists.
         """
         seen = await sources.preview(account, fields.url, fields.stream, fields.profile)
         if seen.place is None:
