@@ -267,3 +267,41 @@ def test_the_guides_statement_makes_numbers_jump_after_a_restore(opened: Open, d
     assert asyncio.run(publish("1", 0)) == 1
     sql(database, statement)
     assert 10**15 < asyncio.run(publish("2", 5)) < 2**53
+
+
+def load_dump(database: str) -> None:
+    """Write the rows of the fence anew, as `pg_restore` does."""
+    ((token,),) = sql(database, "DELETE FROM sardonyx_fence RETURNING token")
+    sql(database, f"INSERT INTO sardonyx_fence VALUES ('{token}')")
+
+
+def test_numbers_jump_after_a_restore_and_at_no_other_start(database: str, tmp_path: Path) -> None:
+    def first_number() -> int:
+        with Store(database) as store:
+            Claim(store, tmp_path).release()
+        return sql(database, "SELECT nextval('notification_number_seq')")[0][0]
+
+    assert first_number() == 1
+    for maintenance in ("VACUUM FREEZE", "VACUUM FULL FREEZE"):
+        sql(database, f"{maintenance} sardonyx_fence")
+    assert first_number() == 2
+    sql(database, "UPDATE sardonyx_fence SET token = 'written by release 0.7.0'")
+    assert first_number() == 3
+    load_dump(database)
+    assert 10**15 < (number := first_number()) < 2**53
+    assert first_number() == number + 1
+
+
+def test_a_role_that_may_not_advance_restored_numbers_names_the_statement(
+    database: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    with Store(database) as store:
+        Claim(store, tmp_path).release()
+    load_dump(database)
+    role = f"role_{uuid.uuid4().hex}"
+    sql(database, f"CREATE ROLE {role} LOGIN", f"GRANT USAGE ON SCHEMA sardonyx TO {role}")
+    sql(database, f"GRANT ALL ON ALL TABLES IN SCHEMA sardonyx TO {role}")
+    with Store(database.replace("postgres@", f"{role}@")) as store:
+        Claim(store, tmp_path).release()
+    (statement,) = re.findall("SELECT setval.*", caplog.text)
+    assert sql(database, statement)[0][0] > 10**15

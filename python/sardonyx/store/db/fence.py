@@ -18,8 +18,8 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.store import tables
-from sardonyx.store.db.catalog import executor
-from sardonyx.store.db.namespace import Lock, Namespace
+from sardonyx.store.db.catalog import Execute, executor
+from sardonyx.store.db.namespace import Lock, Namespace, literal
 
 __all__ = ["DisplacedError", "Fence", "TokenFence", "fence_of"]
 
@@ -105,16 +105,25 @@ class Fence(TokenFence):
 
     table, lock, error, writers = tables.fence, Lock.WRITING, DisplacedError, "the former service"
 
-    def __init__(self, engine: sa.Engine, namespace: Namespace) -> None:
-        """Take that right, as soon as the former owner's open transactions have ended or been aborted."""
-        # Random, since a counter would repeat itself after a restore.
-        super().__init__(engine, namespace, secrets.token_hex(16))
-        self.exclusively(self._replace_token)
+    def __init__(self, engine: sa.Engine, namespace: Namespace, on_restore: Callable[[Execute], None]) -> None:
+        """Take that right, as soon as the former owner's open transactions have ended or been aborted.
+
+        `on_restore` runs in that transaction if the store was loaded from a dump after the former owner had taken it.
+        """
+        super().__init__(engine, namespace, "")
+        self._token = self.exclusively(lambda connection: self._replace_token(executor(connection), on_restore))
         self.install()
 
-    def _replace_token(self, connection: sa.Connection) -> None:
-        connection.execute(sa.delete(tables.fence))
-        connection.execute(sa.insert(tables.fence).values(token=self._token))
+    def _replace_token(self, execute: Execute, on_restore: Callable[[Execute], None]) -> str:
+        """A token ends with the ids of its table and its transaction. The row of a restored token has other ids."""
+        table = self._namespace.qualified(self.table.name)
+        for token, actual_origin in execute(f"DELETE FROM {table} RETURNING token, concat(tableoid, '-', xmin)"):
+            if token.partition("@")[2] not in ("", actual_origin):
+                on_restore(execute)
+        origin = f"{literal(table)}::regclass::oid, '-', pg_current_xact_id()::xid"
+        # Random, since a counter would repeat itself after a restore.
+        token = f"concat('{secrets.token_hex(16)}@', {origin})"
+        return str(execute(f"INSERT INTO {table} (token) VALUES ({token}) RETURNING token")[0][0])
 
 
 def fence_of(connection: sa.Connection | sa.Engine) -> TokenFence | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from filelock import lock_descriptor
@@ -15,6 +16,7 @@ from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError, Fence
 from sardonyx.store.service.delivery.lock import ServiceLock, open_lock_file
+from sardonyx.store.service.delivery.log_end import skip_numbers
 
 __all__ = ["Claim", "alone"]
 
@@ -45,7 +47,8 @@ class Claim:
         self._lock = lock or ServiceLock(folder, url, store.namespace.schema if store.namespace.is_explicit else None)
         try:
             self._lock.take()
-            self._fence = Fence(store.engine, store.namespace) if is_postgresql else None
+            on_restore = partial(skip_numbers, store.namespace)
+            self._fence = Fence(store.engine, store.namespace, on_restore) if is_postgresql else None
         except BaseException:
             self._lock.release()
             raise

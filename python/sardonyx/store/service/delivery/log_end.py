@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 
 from sardonyx.store import Store
 from sardonyx.store.db import engines
 from sardonyx.store.db.catalog import Execute
+from sardonyx.store.db.namespace import Namespace
 from sardonyx.store.horizon import Horizon, sequence_sql
 from sardonyx.store.service.delivery.log import number_before
 
-__all__ = ["LogEnd"]
+__all__ = ["LogEnd", "skip_numbers"]
+
+_logger = logging.getLogger("sardonyx")
 
 # Every row up to `end` existed at `seen_at`, so one that was created later has a reissued number.
 _INSPECT = """
@@ -20,6 +24,28 @@ SELECT coalesce((SELECT number FROM {table} WHERE number <= {end} AND extract(ep
     coalesce(pg_sequence_last_value({sequence}), 0),
     extract(epoch FROM greatest(clock_timestamp(), (SELECT max(notified_at) FROM {table} WHERE number = {next_end})))
 """
+
+
+def skip_numbers(namespace: Namespace, execute: Execute) -> None:
+    """Continue a restored log above every number issued since the dump, which clients may hold as cursors.
+
+    As on SQLite, the next number is the Unix time in microseconds.
+    """
+    ((sequence, may_set, start),) = execute(
+        "SELECT quote_literal(name), has_sequence_privilege(name, 'UPDATE'), "
+        "greatest(pg_sequence_last_value(name), (extract(epoch FROM clock_timestamp()) * 1e6)::bigint) "
+        f"FROM (SELECT {sequence_sql(namespace)} AS name) AS numbers"
+    )
+    if may_set:
+        execute(f"SELECT setval({sequence}, {start})")
+        _logger.info("the store was restored from a dump, so notification numbers continue after %d", start)
+    else:
+        _logger.warning(
+            "the store was restored from a dump, and programs that poll for notifications may miss some, because this "
+            "role may not advance their numbers. As the owner of the store's tables, run SELECT setval(%s, %d)",
+            sequence,
+            start,
+        )
 
 
 class LogEnd:
