@@ -14,7 +14,7 @@ def _element(name, content):
 
 def invoice(
     number, amount="100.00", currency="EUR", *, reference="", accounts=(), supplier="Paper Mill", syntax="ubl",
-    issued="", due="", corrects=None,
+    issued="", due="", corrects=None, customer="",
 ):  # fmt: skip
     """`issued` and `due` are days. With `corrects`, it is a credit note for the invoice with that number, if any."""
     is_credit_note = corrects is not None
@@ -32,6 +32,7 @@ def invoice(
             f"<r:ExchangedDocument><ID>{number}</ID>{'<TypeCode>381</TypeCode>' * is_credit_note}"
             f"{_element('IssueDateTime', issued)}</r:ExchangedDocument><r:SupplyChainTradeTransaction>"
             f"<ApplicableHeaderTradeAgreement><SellerTradeParty><Name>{supplier}</Name></SellerTradeParty>"
+            f"{_element('BuyerTradeParty', _element('Name', customer))}"
             "</ApplicableHeaderTradeAgreement><ApplicableHeaderTradeSettlement>"
             f"{reference and f'<PaymentReference>{reference}</PaymentReference>'}"
             f"<InvoiceCurrencyCode>{currency}</InvoiceCurrencyCode>{means}"
@@ -43,6 +44,7 @@ def invoice(
         )
     means = [f"<a:PayeeFinancialAccount><ID>{account}</ID></a:PayeeFinancialAccount>" for account in accounts]
     means += [f"<PaymentID>{reference}</PaymentID>"] * bool(reference)
+    buyer = _element("a:PartyName", _element("Name", customer))
     root = "CreditNote" if is_credit_note else "Invoice"
     return (
         f"<i:{root} xmlns:i='{_UBL}{root}-2' xmlns:a='{_UBL}CommonAggregateComponents-2' "
@@ -51,6 +53,7 @@ def invoice(
         f"{_element('a:BillingReference', _element('a:InvoiceDocumentReference', _element('ID', corrects)))}"
         "<a:AccountingSupplierParty><a:Party>"
         f"<a:PartyName><Name>{supplier}</Name></a:PartyName></a:Party></a:AccountingSupplierParty>"
+        + _element("a:AccountingCustomerParty", _element("a:Party", buyer))
         + "".join(f"<a:PaymentMeans>{content}</a:PaymentMeans>" for content in means)
         + f"<a:LegalMonetaryTotal><PayableAmount currencyID='{currency}'>{amount}</PayableAmount>"
         f"</a:LegalMonetaryTotal></i:{root}>"

@@ -97,6 +97,12 @@ CASES = {
     "both are paid less the note": (
         [A, B, LOOSE, bank(paid("A-1", 60), paid("B-1", 60))],
         {"A-1": "40 partly_paid C-1", "B-1": "40 partly_paid C-1"}),
+    "a loose credit note for another customer": (
+        [bill("A-1", customer="Ada"), credit("C-1", 100, "", customer="Bo")], {"A-1": "100 no_payment"}),
+    "a loose credit note for one of two customers": (
+        [bill("A-1", customer="Ada"), bill("B-1", customer="Bo"), bank(paid("A-1", 60)),
+         credit("C-1", 40, "", customer="BO", syntax="cii")],
+        {"A-1": "40 partly_paid", "B-1": "60 no_payment"}),
     "a loose credit note that is too large": ([A, credit("C-1", 150, "")], {"A-1": "100 no_payment C-1"}),
     "a loose credit note before the invoice": ([LOOSE, bill("A-1", day=90)], {"A-1": "100 no_payment C-1"}),
     "that note is set off": ([LOOSE, bill("A-1", day=90), bank(paid("A-1", 60), arrives=91)], {}),

@@ -98,6 +98,20 @@ def test_a_credit_note_without_a_reference_reduces_the_only_open_invoice_or_is_n
     assert books.states() == {"R-1": "paid", "R-2": "cancelled", "T-1": "overdue", "": ""}
 
 
+def test_a_credit_note_without_a_reference_concerns_only_the_invoices_of_its_customer(books, monkeypatch):
+    books.start()
+    books.save()
+    for name, customer in (("R-1", "Ada"), ("R-2", "Bo"), ("R-3", "Cy")):
+        books.user.publish("ubl", name, invoice(name, customer=customer))
+    books.wait()
+    settled = []
+    settle = ledger.settle
+    monkeypatch.setattr(ledger, "settle", lambda facts, terms: settled.append(len(facts)) or settle(facts, terms))
+    books.user.publish("ubl", "C-1", invoice("C-1", corrects="", customer="Bo"))
+    assert books.states() == {"R-1": "waiting", "R-2": "cancelled", "R-3": "waiting", "": ""}
+    assert settled == [2]
+
+
 @on_both
 def test_a_return_after_the_deadline_is_reported_at_once_and_counted(books):
     books.start()

@@ -203,9 +203,8 @@ class Profile(Settings, frozen=True):
         if self.payable is not None and self.payable.amount not in amounts:
             raise ValueError(f"payable.amount: no number with a unit has the label {self.payable.amount!r}")
         if (payable := self.payable) is not None:
-            for label in filter(
-                None, (payable.ambiguous, payable.number, *payable.suppliers, payable.issued, payable.due)
-            ):
+            parties = (*payable.suppliers, payable.customer)
+            for label in filter(None, (payable.ambiguous, payable.number, *parties, payable.issued, payable.due)):
                 if label not in (field.label for field in fields):
                     raise ValueError(f"payable: no field has the label {label!r}")
             for name in filter(None, (payable.type, payable.credit_note_type)):

@@ -78,6 +78,9 @@ class Payable(Settings, frozen=True):
     suppliers: tuple[str, ...] = Field(
         (), description="The labels of the fields that identify the supplier. One equal field is enough."
     )
+    customer: str = Field(
+        "", description="The label of the field with the customer, for credit notes that refer to no invoice."
+    )
     issued: str = Field("", description="The label of the field with the date of issue, which orders its versions.")
     due: str = Field("", description="The label of the field with the due date.")
 

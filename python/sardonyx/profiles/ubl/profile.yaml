@@ -162,6 +162,7 @@ payable:
   credited: [cac:BillingReference/cac:InvoiceDocumentReference/cbc:ID, "*/*/ram:InvoiceReferencedDocument/ram:IssuerAssignedID"]
   number: Number
   suppliers: [Supplier's VAT number, Supplier]
+  customer: Customer
   issued: Issued
   due: Due
   accounts:

@@ -141,8 +141,8 @@ def loose_credits(claims: Iterable[Claim]) -> list[Claim]:
 
 def may_reduce(note: Claim, invoice: Claim) -> bool:
     """Whether a credit note that refers to no invoice can be meant for an invoice, or be set off against it."""
-    is_same_supplier = not set(note.suppliers).isdisjoint(invoice.suppliers)
-    return is_same_supplier and note.currency == invoice.currency and invoice.time - note.time <= _LOOSE_CREDIT_LASTS
+    has_same_parties = note.customer == invoice.customer and not set(note.suppliers).isdisjoint(invoice.suppliers)
+    return has_same_parties and note.currency == invoice.currency and invoice.time - note.time <= _LOOSE_CREDIT_LASTS
 
 
 def _ordered(claims: Iterable[Claim]) -> list[Claim]:

@@ -68,6 +68,8 @@ class Claim:
     """The numbers of the invoices that a credit note refers to."""
     is_selected: bool = True
     """Whether it satisfies the rule's conditions. Other invoices are not reported, but payments are spent on them."""
+    customer: str = ""
+    """The customer's name, without case. Sent invoices have one supplier, and many customers."""
     kind: Literal["claim"] = "claim"
 
     @property

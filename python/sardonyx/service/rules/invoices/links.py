@@ -2,9 +2,9 @@
 
 Facts are linked by sharing a *topic*: a debt, a name with its currency and accounts, the identity of a booking, or a
 payer's id. A booking gets the topic of a name only if it mentions that name. Likewise, an invoice gets the topic of its
-supplier only if a credit note that refers to no invoice may reduce it. To find the candidates for these topics, facts
-have *keys*. Topics and keys are stored as hashes, so their spellings must not change. A collision only settles more
-facts together.
+supplier and customer only if a credit note that refers to no invoice may reduce it. To find the candidates for these
+topics, facts have *keys*. Topics and keys are stored as hashes, so their spellings must not change. A collision only
+settles more facts together.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ def supplier_topics(facts: Iterable[Fact], new: Collection[Fact]) -> Iterator[tu
 
 
 def _supplier_topics(claim: Claim) -> set[int]:
-    return {_hashed(_spelled(("supplier", supplier, claim.currency))) for supplier in claim.suppliers}
+    return {_hashed(_spelled(("supplier", supplier, claim.customer, claim.currency))) for supplier in claim.suppliers}
 
 
 def _name_topic(name: Name, currency: str, accounts: tuple[str, ...]) -> object:

@@ -139,6 +139,7 @@ def _claim_query(invoices: Selection) -> str:
     values = {
         "number": fields(payable.number) or _from("root", payable.references[:1]),
         "supplier": fields(*payable.suppliers),
+        "customer": fields(payable.customer),
         "amount": amount.nodes,
         "currency": amount.unit,
         "reference": _from("root", payable.references),
@@ -255,6 +256,7 @@ def _claim(element: Element, document: int, time: datetime, payload: bytes, *, i
         is_credit_note,
         credited if is_credit_note else (),
         is_selected,
+        _first(element, "customer").casefold(),
     )
 
 
