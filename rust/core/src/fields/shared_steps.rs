@@ -21,6 +21,8 @@ pub(super) struct SharedStep {
     levels: usize,
     /// Whether no `//` follows, so that `levels` is exact.
     is_exact: bool,
+    /// The test and the number of the first later step that has predicates.
+    lookup: Option<(NodeTest, usize)>,
 }
 
 /// The element through which a field has read its value.
@@ -55,7 +57,12 @@ impl Source {
         };
         // Different prefixes, as in `//tx` and `/r/tx`, name the same element if they lead to the same parent.
         let are_siblings = || document.node(self.element).parent == document.node(other.element).parent;
+        // `Param[@name = 'a']` and `Param[@name = 'b']` each identify their element, in whichever group it is.
+        let lookups = self.step.lookup.zip(other.step.lookup);
+        let are_lookups =
+            lookups.is_some_and(|((test, step), (other_test, other))| test == other_test && step != other);
         self.step.step == other.step.step
+            && !are_lookups
             && self.element != other.element
             && (self.step.prefix == other.step.prefix || are_siblings())
             && !(covers(self, other) || covers(other, self))
@@ -63,7 +70,7 @@ impl Source {
 
     /// Whether the two conflict with the same sources.
     pub(super) fn is_like(&self, other: &Source) -> bool {
-        let key = |source: &Source| (source.element, source.step.prefix, source.step.is_exact);
+        let key = |source: &Source| (source.element, source.step.prefix, source.step.is_exact, source.step.lookup);
         key(self) == key(other)
     }
 }
@@ -119,13 +126,16 @@ pub(super) fn find(snapshot: &Snapshot, fields: &[((usize, u32), bool)]) -> Vec<
                     continue;
                 }
             };
+            let lookup = query.list(written.predicates).next().map(|_| (written.test, step));
             for earlier in &mut found {
                 earlier.levels += levels;
                 earlier.is_exact &= is_exact;
+                earlier.lookup = earlier.lookup.or(lookup);
             }
             let may_repeat = written.axis == Axis::Descendant || (written.axis == Axis::Child && !is_below_root);
             if may_repeat && matches!(written.test, NodeTest::Name(_) | NodeTest::Any) {
-                found.push(SharedStep { test: written.test, step, prefix: longer, levels: 0, is_exact: true });
+                let test = written.test;
+                found.push(SharedStep { test, step, prefix: longer, levels: 0, is_exact: true, lookup: None });
             }
         }
         found
