@@ -47,9 +47,16 @@ def check_pages(user, year, today, reported):
     """`reported` has the names of the debts that have been reported."""
     versions = {name: debt for debt in year.debts for day, name, _ in debt.versions if day <= today}
     rows = exported(user, "stream=ubl")
-    assert {row["Document id"]: (row["Reply status"], Decimal(row["Owed"])) for row in rows if row["Invoice"]} == {
-        name: (status_of(debt, today, reported), debt.owed(today)) for name, debt in versions.items()
+    states = {
+        name: (status_of(debt, today, reported), debt.owed(today))
+        if name == debt.latest(today)[0]
+        else ("superseded", "")
+        for name, debt in versions.items()
     }
+    invoices = (row for row in rows if row["Invoice"])
+    assert {
+        row["Document id"]: (row["Reply status"], row["Owed"] and Decimal(row["Owed"])) for row in invoices
+    } == states
     assert "no match" not in {row["Outcome"] for row in [*rows, *exported(user, "stream=camt")]}
 
     listed = Counter(
@@ -57,7 +64,7 @@ def check_pages(user, year, today, reported):
         for page in pages(user, "stream=ubl")
         for cells in page.xpath("//tbody/tr[starts-with(td[1]/*[1], 'Invoice')]")
     )
-    statuses = ((debt, status_of(debt, today, reported)) for debt in versions.values())
+    statuses = ((debt, states[name][0]) for name, debt in versions.items())
     assert listed == Counter((f"Invoice {debt.number}", _LABELS.get(status, status)) for debt, status in statuses)
 
     unpaid = [debt for debt in year.debts if debt.day <= today and debt.owed(today)]

@@ -17,12 +17,24 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.store import tables
+from sardonyx.store.contents import select_among
 from sardonyx.store.db.database import Database
 from sardonyx.store.horizon import sequence_sql
 from sardonyx.store.lookup import REPEAT
 from sardonyx.store.scope import Scope
 
-__all__ = ["COLUMNS", "Sample", "add", "is_listed", "newest", "remove", "streams", "upload_key", "visible"]
+__all__ = [
+    "COLUMNS",
+    "Sample",
+    "add",
+    "copies_among",
+    "is_listed",
+    "newest",
+    "remove",
+    "streams",
+    "upload_key",
+    "visible",
+]
 
 _REMOVED_AT_A_TIME = 200
 _COMPARED_DOCUMENTS = 100_000
@@ -80,6 +92,20 @@ def is_listed(scope: Scope) -> sa.ColumnElement[bool]:
     """Whether a scope sees a sample, and no published copy of it."""
     has_no_copy = ~_IS_PUBLISHED if scope.streams is None else _sample.stream.not_in(scope.streams) | ~_IS_PUBLISHED
     return visible(scope) & has_no_copy
+
+
+def copies_among(connection: sa.Connection, pairs: set[tuple[int, int]]) -> set[tuple[int, int]]:
+    """The pairs of document numbers that are a sample and its published copy, in either order."""
+    query = sa.select(_sample.number).where(_sample.number.in_(sa.bindparam("keys", expanding=True)))
+    samples = {number for (number,) in select_among(connection, query, {number for pair in pairs for number in pair})}
+    return {
+        pair
+        for pair in pairs
+        if len(samples.intersection(pair)) == 1
+        and connection.scalar(
+            sa.select(sa.exists().where(_sample.number.in_(pair), _document.number.in_(pair), _IS_SAME))
+        )
+    }
 
 
 def newest(

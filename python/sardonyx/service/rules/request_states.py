@@ -7,10 +7,12 @@ For a rule for missing payments, the ledger has the state of each invoice.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 from decimal import Decimal
+from itertools import takewhile
 from typing import Literal, NamedTuple
 
 from sardonyx.errors import SubscriptionError
@@ -33,8 +35,9 @@ from sardonyx.store.service import activity
 __all__ = ["RequestState", "RequestStates", "has_requests", "states_of"]
 
 _MOST_ALERTS = 20
-_Kind = Literal["overdue", "returned", "waiting", "answered", "unknown", "not watched"]
+_Kind = Literal["superseded", "overdue", "returned", "waiting", "answered", "unknown", "not watched"]
 _TONES = {
+    "superseded": "quiet",
     "overdue": "bad",
     "returned": "bad",
     "waiting": "wait",
@@ -42,7 +45,7 @@ _TONES = {
     "unknown": "quiet",
     "not watched": "quiet",
 }
-"""The most urgent state is first."""
+"""The most urgent state is first, after "superseded", which makes the other states of a document obsolete."""
 
 
 class RequestState(NamedTuple):
@@ -61,7 +64,7 @@ class RequestState(NamedTuple):
     payments: Sequence[Payment] = ()
     """For an invoice, the transactions that pay it."""
     owed: Decimal | None = None
-    """For an invoice, the amount still owed."""
+    """For the version of an invoice that counts, the amount still owed."""
 
     @property
     def tone(self) -> str:
@@ -82,6 +85,11 @@ class RequestStates(NamedTuple):
     def first(self, number: int | None) -> RequestState | None:
         """The most urgent state of a document, which lists and exports show."""
         return next(iter(self.by_number.get(number or 0, ())), None)
+
+    def owed(self, number: int | None) -> Decimal | None:
+        """The amount owed on a document, according to the most urgent rule that keeps its balance."""
+        states = takewhile(lambda state: state.kind != "superseded", self.by_number.get(number or 0, ()))
+        return next((state.owed for state in states if state.owed is not None), None)
 
 
 def has_requests(outline: JoinOutline) -> bool:
@@ -121,8 +129,12 @@ def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestS
                 document.number for document in documents if document.stream in streams and not document.is_sample
             )
     for states in by_number.values():
-        states.sort(key=lambda state: (list(_TONES).index(state.kind), state.due and state.due.timestamp()))
+        states.sort(key=_urgency)
     return RequestStates(by_number, len(names) > _MOST_ALERTS, searched)
+
+
+def _urgency(state: RequestState) -> tuple[int, float]:
+    return list(_TONES).index(state.kind), math.inf if state.due is None else state.due.timestamp()
 
 
 def _as_in_join(
@@ -224,6 +236,10 @@ def _of_invoice(known: StoredSubscription, rule: Rule, invoice: InvoiceState) ->
     balance = invoice.balance
     if balance is None:
         return RequestState(known, "unknown", "unknown", "unknown", "The alert is still reading the stored documents.")
+    doubt = "A document that may change this could not be read; see Health." if invoice.is_doubtful else ""
+    if invoice.is_replaced:
+        reason = " ".join(filter(None, ("A later version of this invoice counts.", balance.sentence, doubt)))
+        return RequestState(known, "superseded", "superseded", "superseded", reason, payments=balance.payments)
     noun, words = _terms(rule)
     remark = ""
     kind: _Kind
@@ -248,9 +264,7 @@ def _of_invoice(known: StoredSubscription, rule: Rule, invoice: InvoiceState) ->
         remark = "It came before the alert began."
     missing = f"no {'full ' if balance.payments or balance.shared else ''}{noun}"
     labels = {"waiting": f"{missing} yet", "overdue": "reported" if invoice.is_reported else f"{missing} in time"}
-    replaced = "A later version of this invoice counts." if invoice.is_replaced else ""
-    doubt = "A document that may change this could not be read; see Health." if invoice.is_doubtful else ""
-    reason = " ".join(filter(None, (replaced, balance.sentence, remark, doubt)))
+    reason = " ".join(filter(None, (balance.sentence, remark, doubt)))
     due = invoice.due if known.is_active else None
     word = words.get(kind, kind)
     return RequestState(

@@ -72,17 +72,24 @@ def as_csv(account: Account, filters: Filters) -> bytes:
                 part = states_of(account, documents[start : start + _STATES_AT_A_TIME])
             states.by_number.update(part.by_number)
             searched.update(part.searched_for_payments)
-        has_owed = any(state.owed is not None for found in states.by_number.values() for state in found)
+        has_owed = any(
+            state.owed is not None or state.kind == "superseded"
+            for found in states.by_number.values()
+            for state in found
+        )
         state_columns = (*_STATE_COLUMNS, *[_OWED] * has_owed) if states.by_number or filters.waiting else ()
         spool.seek(0)
         writer = csv.writer(codecs.getwriter("utf-8-sig")(output := io.BytesIO()))
         writer.writerow(["Document", *map(spreadsheet_text, labels), *_LAST_COLUMNS, *state_columns])
+        counted = set[int]()  # a list of notifications may have one invoice twice
         for cells, number, due, name, *last in map(json.loads, spool):
             state = states.first(number)
             if last[-1] == _NO_MATCH and (state is not None or number in searched):
                 last[-1] = "read for payments" if state is None else spreadsheet_text(state.label)
             if state is not None:
-                owed = "" if state.owed is None else f"{state.owed:f}"
+                amount = None if number in counted else states.owed(number)
+                counted.add(number)
+                owed = "" if amount is None else f"{amount:f}"
                 last += [spreadsheet_text(state.word), due or _time(state.due), owed][: len(state_columns)]
             else:
                 last += ["waiting" if due else "", due, ""][: len(state_columns)]

@@ -10,6 +10,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.rules.invoices.keeper import LedgerKeeper
 from sardonyx.service.rules.invoices.ledger import Ledger
 from sardonyx.service.rules.invoices.outcome import Balance, Payment
+from sardonyx.store import samples
 from sardonyx.store.records import StoredDocument, StoredSubscription
 from sardonyx.store.service.ledgers import balances, entries
 
@@ -28,7 +29,7 @@ class InvoiceState(NamedTuple):
     was_overdue: bool = False
     """Whether it is not watched because its deadline had passed when it was included."""
     is_replaced: bool = False
-    """Whether another document is the version that counts."""
+    """Whether another document is the version that counts. A sample and its published copy are one version."""
     is_doubtful: bool = False
     """Whether a document that may have paid it could not be read."""
 
@@ -55,11 +56,12 @@ def invoice_states(ledger: Ledger, documents: Sequence[StoredDocument]) -> dict[
         latest = own | balances.read(
             connection, ledger.saved.number, {state.latest or 0 for state in own.values()} - own.keys()
         )
+        pairs = {(number, state.latest) for number, state in own.items() if state.latest and state.latest != number}
+        replaced = {number for number, _ in pairs - samples.copies_among(connection, pairs)}
     if ledger.is_rebuilding:
         stream = ledger.rule.documents.stream
         unread = (document.number for document in documents if document.stream == stream and not document.is_sample)
         return dict.fromkeys((*own, *unread), InvoiceState(None))
-    samples = {document.number for document in documents if document.is_sample}
     unreadable_at = ledger.head.unreadable_at
     found = {}
     for number, version in own.items():
@@ -71,7 +73,7 @@ def invoice_states(ledger: Ledger, documents: Sequence[StoredDocument]) -> dict[
                 state.is_watched,
                 is_reported=state.reported_return is not None,
                 was_overdue=not state.is_watched and ledger.head.included_at is not None,
-                is_replaced=state.document != number and number not in samples,
+                is_replaced=number in replaced,
                 is_doubtful=unreadable_at is not None and unreadable_at >= balance.start - ledger.terms.earlier,
             )
     return found
