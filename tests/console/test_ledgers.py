@@ -62,7 +62,7 @@ def test_the_mail_the_api_the_page_and_the_export_say_what_is_owed(books, mailbo
     assert (alarm["kind"], alarm["stream"], alarm.get("uncertainty")) == ("absence", "ubl", None)
     assert alarm["result"].startswith("<result><i:Invoice")
     until(lambda: mailbox.mails)
-    assert mailbox.mails[0]["Subject"] == "No full payment for Invoice R-1 from Paper Mill: 100.00 EUR"
+    assert mailbox.mails[0]["Subject"] == "No full payment for Invoice R-1 from Paper Mill: 100.00 EUR, 60.00 EUR owed"
     assert sentence in mailbox.mails[0].text
     assert sentence in books.user.get("/streams/ubl/documents/R-1")
     assert {row["Document id"]: (row["Outcome"], row["Owed"]) for row in exported(books.user)} == {

@@ -10,6 +10,7 @@ from tests.console.ledger import entry, invoice, statement, transaction
 from tests.console.orders import publish, texts
 from tests.console.server import publish as publish_to
 from tests.console.week import simulated
+from tests.service.channels.alerts import until
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import stop_jobs
 from tests.service.documents.conftest import names, upload
@@ -90,6 +91,20 @@ def test_a_rule_on_absences_watches_the_open_deadlines_of_its_preview(simulated_
     assert texts(desk.user, "/subscriptions/unshipped", "//*[@id = 'left-out']") == []
     desk.wait(20)
     assert desk.reported() == ["oOpen", "oSample"]
+
+
+def test_a_changed_rule_on_absences_says_that_it_sends_the_deadlines_that_pass(simulated_desk):
+    desk = simulated_desk
+    for name in ("sOther", "oOpen"):
+        publish(desk.user, name)
+    desk.unshipped().save()
+    desk.wait(5)
+    form = Form(desk.user, "/alerts/new?alert=unshipped").send(window=1)
+    assert "has 1 open deadline in all. Each request that it watches and that is overdue" in form.text()
+    assert "will not be sent" not in form.text()
+    form.save()
+    desk.wait()
+    assert desk.reported() == ["oOpen"]
 
 
 @pytest.mark.parametrize("way", ["button", "form"])
@@ -175,3 +190,25 @@ def test_the_ready_made_rules_follow_the_stream(browser, tmp_path):
             browser.find("#stream").send_keys("ubl")
             browser.wait_for("Ready-made for ubl", "#ready-made")
             assert "camt" not in browser.find("#ready-made").text
+
+
+def test_a_preview_shows_that_it_is_running(browser, tmp_path):
+    hold_requests = """
+        const send = fetch, released = new Promise((resolve) => { window.release = resolve; });
+        window.fetch = (...request) => released.then(() => send(...request));
+    """
+    with serving(tmp_path, streams=STREAMS) as service:
+        publish_to(service, "ubl", "R-1", invoice("R-1"))
+        browser.open(service.sign_in)
+        for path, control, keys in (
+            (NEW + "filter", "#show-matches", " "),
+            (NEW, "#words", "paper"),
+            ("/try", "#query", "/a"),
+        ):
+            browser.open(service.url + path)
+            assert not browser.find(".busy").is_displayed()
+            browser.driver.execute_script(hold_requests)
+            browser.find(control).send_keys(keys)
+            browser.wait_for("Updating…")
+            browser.driver.execute_script("release()")
+            until(lambda: not browser.find(".busy").is_displayed())

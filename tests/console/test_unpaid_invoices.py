@@ -81,7 +81,7 @@ def test_from_the_upload_to_the_mail(browser, mailbox, tmp_path, monkeypatch):
         week.until("Mon 12:00")
         subjects = [mail["Subject"] for mail in mailbox.mails]
         assert subjects == [
-            "No full payment for Invoice R-18 from Paper Mill: 100.00 EUR (and 1 more)",
+            "No full payment for Invoice R-18 from Paper Mill: 100.00 EUR, 50.00 EUR owed (and 1 more)",
             "No full payment for Invoice A-2 from Corner Shop: 100.00 EUR",
         ]
         operator.look_at_mail("mail-unpaid", unpaid)

@@ -413,6 +413,8 @@ class Backtest:
     """For a join, what each block matches by itself."""
     samples: int = 0
     """For a join, how many of the tried documents are samples."""
+    has_older: bool = False
+    """For a join, whether its streams have stored documents that are older than the tried ones."""
 
     @property
     def faults(self) -> list[str]:

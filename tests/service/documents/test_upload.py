@@ -72,7 +72,7 @@ def test_a_corrected_invoice_is_kept_beside_the_first_version(site):
         text = text_of(upload(user, *files, mode="publish"))
         assert f"Published {new}" in text
         assert "1 file had the number of an earlier document" in text
-        assert "both count in alerts. file-1.xml" in text
+        assert "missing payments counts only the latest version, and other alerts count both. file-1.xml" in text
     assert [row["Amount"] for row in exported(user)] == ["3", "2", "1"]
     assert (len(user.told("all")), user.get("/v1/dead-letters")) == (3, [])
 

@@ -66,7 +66,9 @@ def backtest(
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
     most_bytes = scale * limits.backtest_bytes
-    rows, cut_short = _take(_newest(queries, outline.streams, with_samples=with_samples), documents, most_bytes)
+    stored = _newest(queries, outline.streams, with_samples=with_samples)
+    rows, cut_short = _take(stored, documents, most_bytes)
+    has_older = cut_short is not None or next(stored, None) is not None
     engine = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
     reception, now = Reception(settings.joins, is_replay=True), datetime.now(UTC)
     tally = _Tally(index.last_block_stream(draft.subscription_id))
@@ -108,7 +110,7 @@ def backtest(
         per_day, tally.since, cut_short, len(tally.undecided), tally.reason, unreadable.found, unreadable.cut_short,
         notifications=sum(tally.counts[row.number] for row in matched),
         open_deadlines=engine.pending(name, 0)[0] if index.has_deadlines else None,
-        blocks=tuple(blocks.trials), samples=tally.samples,
+        blocks=tuple(blocks.trials), samples=tally.samples, has_older=has_older,
     )  # fmt: skip
 
 

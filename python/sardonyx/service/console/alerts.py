@@ -369,12 +369,14 @@ class Form:
             self._pages.load_titles(sample.offered)
         sides = () if fields.rule is None else fields.rule.sides
         changed = account.subscription(fields.changes) if fields.changes else None
+        is_absence = answer.rule is not None and answer.rule.kind == "absence"
         return self._pages(
             request,
             "alert.html",
             status=200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
             fields=self._with_options(fields),
             changed=changed,
+            deadlines=account.pending(fields.changes, 0) if changed and is_absence else None,
             offers_inclusion=self._offers_inclusion(fields, changed),
             streams=self._streams(fields.stream, *(each.stream for each in sides)),
             rule=rule,

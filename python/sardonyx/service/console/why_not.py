@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import Literal, NamedTuple
 
 from sardonyx.errors import SardonyxError
@@ -37,6 +38,8 @@ class Verdict(NamedTuple):
     tone: Literal["good", "missed", "quiet"] = "missed"
     hides_query: bool = False
     """Whether a form has made the query, so that its clauses mean little to the reader."""
+    due: datetime | None = None
+    """The document's open deadline."""
 
 
 def verdict_of(
@@ -70,7 +73,7 @@ def _about_invoice(account: Account, known: StoredSubscription, stored: StoredDo
     owner, _ = with_owner(account, known)
     for state in states_of(owner, [stored]).by_number.get(stored.number, ()):
         if state.alert.number == known.number:
-            return Verdict(f"Its state is “{state.label}”. {state.reason}", "quiet", hides_query=True)
+            return Verdict(f"Its state is “{state.label}”. {state.reason}", "quiet", hides_query=True, due=state.due)
     return Verdict("This document is no invoice that the alert watches.", "quiet", hides_query=True)
 
 

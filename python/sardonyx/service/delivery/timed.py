@@ -7,9 +7,11 @@ from typing import Any
 
 from sardonyx.inputs.shown_urls import shown_url
 from sardonyx.model import join_fields
+from sardonyx.profiles.display import formatted
+from sardonyx.service.delivery.text import cut
 from sardonyx.store.details import Details, Outage
 
-__all__ = ["doubts", "fields_of", "heading", "heading_for_request", "lines", "outage_fields"]
+__all__ = ["doubts", "fields_of", "heading", "heading_for_request", "lines", "outage_fields", "with_amount_owed"]
 
 _UNCERTAINTIES = {
     "unread_input": "A document that could change it was not yet read, or could not be joined.",
@@ -41,6 +43,20 @@ def heading_for_request(details: Details, headline: str) -> str | None:
     if details.kind != "absence" or not is_reply:
         return None
     return heading(replace(details, summary=f"{missing} for {headline}"), "")
+
+
+def with_amount_owed(details: Details, title: str, characters: int) -> str:
+    """A title that ends with the amount owed on its invoice, since a digest may show nothing else.
+
+    The title's start is cut so that the whole has about `characters`.
+    """
+    if (unpaid := details.unpaid) is None or unpaid.owed is None:
+        return title
+    owed = formatted(unpaid.owed, "number", unpaid.currency)
+    if title.endswith(f": {owed}") and len(title) <= characters:
+        return title
+    suffix = f", {owed} owed"
+    return cut(title, max(characters - len(suffix), characters // 2)) + suffix
 
 
 def _is_doubtful(details: Details) -> bool:

@@ -29,7 +29,10 @@ _LETTERS = {
     "missing_payload": ("Messages came without a document", "Check what the sender publishes."),
     "missing_document_id": ("Documents came without an id", "Ask the sender to give each document an id."),
     "document_differs": ("Different documents came with the same id", "Publish each new version with a new id."),
-    "source": ("Files or messages of a source could not be read", "Check what the source delivers."),
+    "source": (
+        "Files or messages could not be read",
+        "Remove the cause that the dead letter names, or ask the sender for a new copy.",
+    ),
     "source_format": ("A source delivered an unexpected format", "Check the source's address and format."),
     "late_document": (
         "Documents came too late for totals and missing replies",

@@ -79,6 +79,7 @@ def item_of(
         if facts.headline and (subject := timed.heading_for_request(details, facts.headline)):
             said.insert(0, f"{title}.")
             title = subject
+        title = timed.with_amount_owed(details, title, TITLE_CHARACTERS)
         text = "\n\n".join(filter(None, ("\n".join(said), "" if details.total else own if fields else text)))
     elif facts.end is not None and not facts.is_cancellation:
         has_expired = facts.end <= context.clock.now()

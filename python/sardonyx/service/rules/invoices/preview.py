@@ -41,7 +41,8 @@ def preview(account: Account, rule: Rule, documents: int, *, with_samples: bool)
     errors = []
     cut_short = None
     size = 0
-    for row in islice(heapq.merge(*newest, key=attrgetter("number"), reverse=True), max(documents, 0)):
+    stored = heapq.merge(*newest, key=attrgetter("number"), reverse=True)
+    for row in islice(stored, max(documents, 0)):
         size += row.size
         if rows and (size > scale * limits.backtest_bytes or time.thread_time() > deadline):
             cut_short = "limits.backtest_bytes" if size > scale * limits.backtest_bytes else "limits.backtest_seconds"
@@ -69,4 +70,5 @@ def preview(account: Account, rule: Rule, documents: int, *, with_samples: bool)
         notifications=len(overdue),
         open_deadlines=len(unpaid) - len(overdue),
         samples=sum(row.is_sample for row in rows),
+        has_older=cut_short is not None or next(stored, None) is not None,
     )
