@@ -29,7 +29,9 @@ _BAR = 5
 def run(full: bool) -> Iterator[Figure]:
     """With `full`, the inputs are four times as large, so that the sample and the fixed cost of a job count less."""
     # With its defaults, Spark's reader would start a task to list each file, and another for every 32 files.
+    # Its inference takes a time that is quadratic in the files of one task: over ten minutes for 10,000.
     settings = {
+        "spark.files.maxPartitionBytes": "524288",
         "spark.sql.files.openCostInBytes": "16384",
         "spark.sql.sources.parallelPartitionDiscovery.threshold": "1000000",
     }
@@ -46,7 +48,7 @@ def _invoice_files(spark: SparkSession, folder: Path, scale: int) -> Iterator[Fi
     """The UBL invoices of XRechnung. A comment makes each copy a different document, as the sample needs."""
     root = "Invoice" if data.is_generated() else "ubl:Invoice"
     invoices = [each for each in data.corpus("XRechnung") if f"</{root}>".encode() in each]
-    count = 10_000 * scale
+    count = 2_500 * scale
     for number, invoice in enumerate(islice(cycle(invoices), count)):
         (folder / f"{number}.xml").write_bytes(invoice + b"<!--%d-->" % number)
 
