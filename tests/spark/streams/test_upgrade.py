@@ -329,6 +329,6 @@ def test_the_server_of_spark_connect_upgrades_a_checkpoint_that_the_client_canno
     on_server = pickle.loads(cloudpickle.dumps(each))
     shutil.rmtree(tmp_path / "checkpoint")
     home = restored("3cc8c1a/spark", tmp_path)
-    on_server._enter(SimpleNamespace(sparkSession=None), 3)
+    on_server._enter(SimpleNamespace(sparkSession=None, isStreaming=False), 3)
     assert home.read_json(RECORD)["stream_id"] == home.read_json("sardonyx-run.json")["run"]
     assert StateFiles(home).read_batch(3).placements
