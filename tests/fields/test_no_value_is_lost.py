@@ -220,6 +220,7 @@ def test_names_by_path_depend_neither_on_the_sample_nor_on_the_order(tmp_path: P
 @pytest.mark.parametrize(
     "folder", [pytest.param(name, marks=() if name in SMALL_FOLDERS else pytest.mark.soak) for name in FOLDERS]
 )
+@pytest.mark.filterwarnings("ignore:.*is in the namespace")  # a half may lack a version of the format
 def test_real_documents(folder: str) -> None:
     samples, documents = halves(folder)
     counts = check(samples, documents) + check(documents, samples)

@@ -126,7 +126,7 @@ def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> N
     assert named <= set(re.findall(shown, asyncio.run(scrape()), re.MULTILINE))
 
     pages = ("reference/limits.md", "guides/delivery.md", "guides/time.md", "guides/service-operations.md")
-    pages += ("guides/service-joins.md", "reference/service.md", "reference/xscl.md")
+    pages += ("guides/service-joins.md", "reference/service.md", "reference/xpath.md")
     limits = "".join(map(manual.read, pages))
     settings = set(re.findall(r"`((?:broker|webhooks)\.[\w.]+)`", limits))
     settings |= {f"broker.{name}" for name in re.findall(r"`((?:joins|limits)\.[\w.]+)`", limits)}

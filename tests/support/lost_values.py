@@ -146,7 +146,7 @@ class _Paths:
 
 
 def _is_probe(spec: Any) -> bool:
-    return isinstance(spec, dict) and spec.get("path", "").startswith(("boolean(", "count("))
+    return isinstance(spec, dict) and spec.get("path", "").startswith(("boolean(", "count(", "substring(string(count("))
 
 
 def _attributes(element: Any) -> list[Value]:

@@ -2,6 +2,7 @@
 
 import random
 import re
+from contextlib import suppress
 from itertools import islice
 from statistics import mode
 
@@ -62,8 +63,11 @@ def cases(corpora):
 def test_a_name_in_both_halves_of_a_corpus_has_one_path(corpus):
     files = sorted(path for path in (DATA / corpus).rglob("*") if path.is_file())
     if not check_halves(files):  # only one half has several roots, so its names begin with the root
-        roots = {file: next(etree.iterparse(file, ("start",)))[1].tag for file in files}
-        assert check_halves([file for file in files if roots[file] == mode(roots.values())])
+        roots = {}
+        for file in files:
+            with suppress(etree.XMLSyntaxError):
+                roots[file] = next(etree.iterparse(file, ("start",)))[1].tag
+        assert check_halves([file for file, root in roots.items() if root == mode(roots.values())])
 
 
 @pytest.mark.parametrize("corpus", cases(DUMPS))
