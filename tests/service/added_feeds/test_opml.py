@@ -67,7 +67,7 @@ def test_an_import_reports_each_feed_that_it_leaves_out(site, web):
 def test_an_export_can_be_imported_elsewhere(site, web, tmp_path):
     web.put("/feed", rss(title='A &amp; "B" &lt; C'))
     operator = site.start(streams={"own": {"sources": [{"feed": f"{web.url}/feed"}]}})
-    add(operator, f"{web.url}/feed")
+    add(operator, f"{web.url}/feed", profile="rss")
     add(operator, f"{web.url}/feed?alerts", profile="cap")
     before, exported = operator.get("/v1/sources"), operator.get("/v1/sources.opml")
     site.folder = tmp_path / "other"
